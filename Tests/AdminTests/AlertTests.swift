@@ -48,7 +48,8 @@ import Testing
     @Test func aReplyStaysTextInSlack() {
         let alert = Alert(
             key: .init(name: "n", subject: "", severity: "warning"), summary: "```\n<!channel>", started: 0)
-        let body = String(decoding: AlertNotice(alerts: [alert], cluster: "c", node: "a").slack.bytes, as: UTF8.self)
+        let body = String(
+            decoding: AlertNotice(alerts: [alert], cluster: "c", node: "a").slackPayload.bytes, as: UTF8.self)
         #expect(body.contains("warning n: ''' &lt;!channel&gt;"))
     }
 }

@@ -58,7 +58,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     init(_ name: String = "a", messages: [MessageStatus] = [], auditFile: String = ":memory:") {
         self.name = name
         audit = AuditStore(path: auditFile, log: FixedSource.log)
-        var facts = NodeFacts(name: name, cluster: "mail", upFor: .hours(219))
+        var facts = NodeFacts(name: name, cluster: "mail", uptime: .hours(219))
         facts.syncTime.record(.milliseconds(2))
         facts.refusals[.init(code: 550, reason: "relaying \"denied\"")] = 3
         facts.disk = FixedSource.replica(name).disk
@@ -73,7 +73,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     func eventServices() async -> EventServices? { nil }
 
-    func notes(on id: MessageID) async -> [MailNote.Addressed] { [] }
+    func notes(on id: MessageID) async -> [MailNote.WithSubject] { [] }
 
     func time() async -> WallTime { state.withLock { $0.status.time } }
     func systemTime() async -> WallTime { await time() }
@@ -126,7 +126,8 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         return UpstreamTrust(
             name: upstream, trust: 71, hasFeedback: false,
             providers: [UpstreamTrust.Provider(name: "google", trust: trust)],
-            limits: [LimitUse(name: "recipients/s", limit: 500, used: 444)], spent: Cost.Spent(day: 1.5, month: 20),
+            limits: [LimitUse(name: "recipients/s", limit: 500, used: 444)],
+            spent: CostTracker.Spent(day: 1.5, month: 20),
             now: Instant(nanoseconds: 0))
     }
 
@@ -137,17 +138,17 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     func trace(_ id: MessageID) async -> Trace? {
         guard let message = await message(id) else { return nil }
         return Trace(
-            id: id, accepted: message.accepted, sender: message.sender, recipients: ["ann@example.net"],
-            size: ByteCount(bytes: 4096), messageIDField: "", delivered: 0, isFinished: false, takeovers: 0,
-            isUncertain: false,
-            events: [.init(time: message.accepted, node: "a", what: "accepted from 10.0.0.9", mark: nil)])
+            id: id, acceptedAt: message.accepted, sender: message.sender, recipients: ["ann@example.net"],
+            size: ByteCount(bytes: 4096), messageIDField: "", deliveredCount: 0, isFinished: false, takeoverCount: 0,
+            mayBeDuplicated: false,
+            events: [.init(time: message.accepted, node: "a", summary: "accepted from 10.0.0.9", mark: nil)])
     }
 
     // MARK: The cluster
 
     func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? { nil }
 
-    func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
+    func sendRequest(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
         let other = state.withLock {
             $0.asked += 1
             return $0.peers[peer.node]
@@ -158,7 +159,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {}
 
-    func record(_ key: String, _ value: [UInt8]?) async -> RecordOutcome {
+    func writeRecord(_ key: String, _ value: [UInt8]?) async -> RecordOutcome {
         state.withLock {
             if $0.recorded == .done { $0.records[key] = value }
             return $0.recorded
@@ -191,7 +192,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     func catchUpRecords() async -> Bool { true }
 
-    func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome {
+    func declareDisksLost(_ disks: [ReplicaID]) async -> RecordOutcome {
         state.withLock {
             $0.givenUp += disks
             return $0.recorded
@@ -220,11 +221,11 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         state.withLock { $0.events.filter { $0.sequence > sequence } }
     }
 
-    func sending(of domain: String) async -> SendingAnswer.Node? { nil }
+    func sendingSetup(of domain: String) async -> SendingAnswer.Node? { nil }
 
     func dialogues(of id: MessageID) async -> [Dialogue] { [] }
 
-    func rewrite(of subject: RouteSubject) async -> String? { nil }
+    func rewriteDescription(of subject: RouteSubject) async -> String? { nil }
 
     func examine() async -> [ExaminationAnswer.Line] { [.init(name, .pass, "sync", "4 KiB: median 1 ms")] }
 }
@@ -308,7 +309,7 @@ extension FixedSource {
                     address: address, state: state.rawValue, tries: 2, due: nil, lastReply: "451 4.7.1 greylisted",
                     upstream: "ses")
             ], size: ByteCount(bytes: 4096), messageIDField: "<8f1c@shop.example>", attempts: 2, isUncertain: false,
-            due: nil, content: ContentReference(journal: journal, frame: nil, frameOffset: 0, runs: []))
+            due: nil, content: ContentReference(journal: journal, frame: nil, frameOffset: 0, byteRanges: []))
     }
 
     /// A journal with a copy on each of the nodes; `role` is that of whoever tells.
@@ -334,7 +335,8 @@ extension FixedSource {
         let isAlive = silentFor < .seconds(2)
         return NodeStatus.PeerStatus(
             replica: replica, isAlive: isAlive, isConnected: isAlive, silentFor: silentFor, isProvedDead: isProvedDead,
-            says: ["state": Array("serving".utf8), "version": Array(BatonVersion.current.utf8)], isForgotten: false)
+            gossipValues: ["state": Array("serving".utf8), "version": Array(BatonVersion.current.utf8)],
+            isForgotten: false)
     }
 }
 
@@ -348,7 +350,7 @@ final class FixedCluster: Sendable {
         for name in names { nodes[name] = FixedSource(name) }
         for (index, name) in names.enumerated() {
             nodes[name]?.state.withLock { state in
-                state.facts.replicas = 3
+                state.facts.replicaCount = 3
                 state.peers = nodes.filter { $0.key != name }
                 state.status.peers = replicas.filter { $0.node != name }.map { FixedSource.peer($0) }
                 state.status.journals = replicas.enumerated().map { number, owner in

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Authentication
 
-private let decoy = Decoy(secret: Array("secret".utf8), iterations: 4096)
+private let decoy = DecoyPasswordGenerator(secret: Array("secret".utf8), iterations: 4096)
 private let ann =
     StoredPassword("pencil case", salt: Array("0123456789abcdef".utf8), iterations: 4096) ?? decoy.password(of: "ann")
 
@@ -15,11 +15,11 @@ private func login(
 ) throws -> (step: ServerExchange.Step, client: ClientExchange) {
     let server = try #require(ServerExchange(mechanism, passwords: stored))
     let client = try #require(ClientExchange(client, user: user, secret: password))
-    var answer = client.hasInitialResponse ? client.answer(nil) : nil
+    var answer = client.hasInitialResponse ? client.respond(nil) : nil
     for _ in 0..<5 {
         let step = server.step(answer)
         guard case .challenge(let said) = step else { return (step, client) }
-        answer = client.answer(said)
+        answer = client.respond(said)
     }
     throw SessionError()
 }
@@ -38,8 +38,8 @@ struct ExchangeTests {
     @Test("LOGIN answers a server that asks in plain text")
     func plainQuestions() throws {
         let client = try #require(ClientExchange(.login, user: "ann", secret: "pencil case"))
-        #expect(client.answer("Username:") == "YW5u")
-        #expect(client.answer("Password:") == "cGVuY2lsIGNhc2U=")
+        #expect(client.respond("Username:") == "YW5u")
+        #expect(client.respond("Password:") == "cGVuY2lsIGNhc2U=")
         #expect(client.isComplete)
     }
 
@@ -48,7 +48,7 @@ struct ExchangeTests {
         let (step, client) = try login(.scramSHA256, as: .scramSHA256, user: "ann", password: "pencil case")
         guard case .proved("ann", let last) = step else { throw SessionError() }
         #expect(!client.isComplete)
-        #expect(client.answer(last) == "")
+        #expect(client.respond(last) == "")
         #expect(client.isComplete)
     }
 
@@ -85,9 +85,9 @@ struct ExchangeTests {
     @Test("an upstream that wants a processor for hours gets no answer")
     func expensive() throws {
         let client = try #require(ClientExchange(.scramSHA256, user: "ann", secret: "pw"))
-        _ = client.answer(nil)
+        _ = client.respond(nil)
         // r=x,s=c2FsdA==,i=2000000000
-        #expect(client.answer("cj14LHM9YzJGc2RBPT0saT0yMDAwMDAwMDAw") == nil)
+        #expect(client.respond("cj14LHM9YzJGc2RBPT0saT0yMDAwMDAwMDAw") == nil)
     }
 }
 
@@ -133,7 +133,7 @@ struct StoredPasswordTests {
 
     @Test("a proof is of one password, one user and one hash")
     func proven() {
-        var proven = ProvenPasswords(key: Array(repeating: 1, count: 32))
+        var proven = VerifiedPasswordCache(key: Array(repeating: 1, count: 32))
         proven.add("pencil case", of: "ann", stored: ann)
         #expect(proven.contains("pencil case", of: "ann", stored: ann))
         #expect(!proven.contains("pencil", of: "ann", stored: ann))

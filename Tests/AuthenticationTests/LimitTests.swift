@@ -25,7 +25,7 @@ struct HourlyUseTests {
     func wait() {
         var use = HourlyUse()
         for _ in 0..<10 { _ = use.reserve("ann", recipients: 1, ten, at: noon) }
-        #expect(use.ask("ann", recipients: 1, ten, at: noon + .minutes(30)) == .wait(.minutes(36)))
+        #expect(use.checkLimits("ann", recipients: 1, ten, at: noon + .minutes(30)) == .wait(.minutes(36)))
     }
 
     @Test("recipients count too, and too many for a whole hour never go")
@@ -41,22 +41,24 @@ struct HourlyUseTests {
     func gossip() {
         var (first, second, third) = (HourlyUse(), HourlyUse(), HourlyUse())
         for _ in 0..<6 { _ = first.reserve("ann", recipients: 2, ten, at: noon) }
-        let early = first.publish(at: noon)
+        let early = first.encodeForGossip(at: noon)
         for _ in 0..<3 { _ = first.reserve("ann", recipients: 2, ten, at: noon) }
-        for heard in [first.publish(at: noon), early, early] { second.absorb(heard, at: noon + .minutes(1)) }
-        third.absorb(second.publish(at: noon + .minutes(1)), at: noon + .minutes(2))
+        for heard in [first.encodeForGossip(at: noon), early, early] {
+            second.mergeGossip(heard, at: noon + .minutes(1))
+        }
+        third.mergeGossip(second.encodeForGossip(at: noon + .minutes(1)), at: noon + .minutes(2))
         #expect(third.reserve("ann", recipients: 1, ten, at: noon + .minutes(2)) == .granted)
         #expect(third.reserve("ann", recipients: 1, ten, at: noon + .minutes(2)) != .granted)
-        third.absorb([0xff, 0xff, 0x01], at: noon)
+        third.mergeGossip([0xff, 0xff, 0x01], at: noon)
     }
 
     @Test("all nodes agree on who counts for a user, and share the users")
     func counter() {
         let users = (0..<300).map { "user\($0)" }
-        let counters = users.map { HourlyUse.counter(of: $0, among: ["c", "a", "b"]) }
-        #expect(counters == users.map { HourlyUse.counter(of: $0, among: ["a", "b", "c"]) })
+        let counters = users.map { HourlyUse.countingNode(of: $0, among: ["c", "a", "b"]) }
+        #expect(counters == users.map { HourlyUse.countingNode(of: $0, among: ["a", "b", "c"]) })
         for node in ["a", "b", "c"] { #expect(counters.count { $0 == node } > 50) }
-        #expect(HourlyUse.counter(of: "ann", among: [String]()) == nil)
+        #expect(HourlyUse.countingNode(of: "ann", among: [String]()) == nil)
     }
 }
 
@@ -67,7 +69,9 @@ struct FailedLoginsTests {
     @Test("each failure is answered later, up to a bound, and the tenth guess bans")
     func growing() {
         var failures = FailedLogins()
-        let answers = (0..<10).map { failures.failed(from: "192.0.2.1", guess: $0, at: start + .seconds(Int64($0))) }
+        let answers = (0..<10).map {
+            failures.recordFailure(from: "192.0.2.1", guess: $0, at: start + .seconds(Int64($0)))
+        }
         #expect(answers.map(\.delay.milliseconds) == [250, 500, 1000, 2000, 4000, 8000, 8000, 8000, 8000, 8000])
         #expect(answers.map(\.isBanned) == Array(repeating: false, count: 9) + [true])
     }
@@ -75,10 +79,10 @@ struct FailedLoginsTests {
     @Test("a program with an old password is slowed down and never banned, nor is one who guesses seldom")
     func patient() {
         var failures = FailedLogins()
-        for _ in 0..<100 { #expect(!failures.failed(from: "192.0.2.1", guess: 1, at: start).isBanned) }
+        for _ in 0..<100 { #expect(!failures.recordFailure(from: "192.0.2.1", guess: 1, at: start).isBanned) }
         for minute in 0..<100 {
             let now = start + .minutes(Int64(minute) * 2)
-            #expect(!failures.failed(from: "192.0.2.2", guess: minute, at: now).isBanned)
+            #expect(!failures.recordFailure(from: "192.0.2.2", guess: minute, at: now).isBanned)
         }
     }
 
@@ -86,7 +90,7 @@ struct FailedLoginsTests {
     func bounded() {
         var failures = FailedLogins()
         for address in 0..<25_000 {
-            _ = failures.failed(from: "\(address)", guess: 1, at: start)
+            _ = failures.recordFailure(from: "\(address)", guess: 1, at: start)
             guard failures.addressCount <= FailedLogins.maximumAddresses else {
                 Issue.record("\(failures.addressCount) are remembered")
                 return

@@ -9,7 +9,7 @@ struct TokenTests {
     private let start = Instant(nanoseconds: 0)
 
     private func grant(_ json: String) throws -> TokenRequest.Grant {
-        try request.grant(status: 200, body: Array(json.utf8))
+        try request.parseGrant(status: 200, body: Array(json.utf8))
     }
 
     @Test(
@@ -22,11 +22,11 @@ struct TokenTests {
     @Test("a token is renewed at half its lifetime, and outlasts failures until shortly before it expires")
     func renewal() throws {
         var schedule = TokenSchedule(at: start)
-        schedule.received(try grant(#"{"access_token": "t", "expires_in": 1000}"#), start: start)
+        schedule.recordGrant(try grant(#"{"access_token": "t", "expires_in": 1000}"#), start: start)
         #expect(schedule.nextRequest == start + .seconds(500))
         let pauses = (0..<7).map { _ in
             let now = schedule.nextRequest
-            schedule.failed(.init("down", isPermanent: false), at: now)
+            schedule.recordFailure(.init("down", isPermanent: false), at: now)
             return schedule.nextRequest - now
         }
         #expect(pauses == [1, 2, 4, 8, 16, 30, 30].map { .seconds($0) })
@@ -39,8 +39,8 @@ struct TokenTests {
         var schedule = TokenSchedule(at: start)
         let hour = try grant(#"{"access_token": "t"}"#)
         let isDue = [("old", 0), ("t", 1), ("t", 10), ("t", 11)].map { token, seconds in
-            schedule.received(hour, start: start)
-            schedule.rejected(token, at: start + .seconds(seconds))
+            schedule.recordGrant(hour, start: start)
+            schedule.recordTokenRejection(token, at: start + .seconds(seconds))
             return schedule.nextRequest == start + .seconds(seconds)
         }
         #expect(isDue == [false, true, false, true])

@@ -29,7 +29,7 @@ func complaint(_ words: [String]) -> String? {
     if words.count == 1, Baton.commands.contains(where: { $0.path[0] == words[0] }) { return nil }
     guard let command = matching else { return "baton \(words.joined(separator: " ")) is no command" }
     // `send` and `sink` read their own options.
-    if case .words = command.action { return nil }
+    if case .unparsed = command.action { return nil }
     for word in words where word.hasPrefix("--") && word != "--help" {
         let name = String(word.dropFirst(2).prefix { $0 != "=" })
         guard command.options.contains(where: { $0.name == name }) else {

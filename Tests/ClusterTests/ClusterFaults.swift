@@ -141,7 +141,7 @@ extension ClusterSimulation {
         for peer in victim.connections.keys.sorted() where random.chance(0.8) {
             nodes[peer].connections[victim.index] = nil
             give(peer, .disconnected(victim.id, .reset))
-            give(peer, .knocked(victim.id, .refused))
+            give(peer, .portProbed(victim.id, .refused))
             retryConnect(peer, victim.index)
         }
     }

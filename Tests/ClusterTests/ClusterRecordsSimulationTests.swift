@@ -11,12 +11,12 @@ private final class RecordsSimulation {
         var id: ReplicaID
         var records: ClusterRecords
         var file: [UInt8]?
-        var writing: ClusterRecords.Writing?
+        var writing: ClusterRecords.RecordsFileWrite?
         /// Since its disk was wiped: what it must have again before another may be.
         var lacks: RecordsDigest?
         var clock: Int64 = 1_000_000
 
-        func write(_ writing: ClusterRecords.Writing) {
+        func write(_ writing: ClusterRecords.RecordsFileWrite) {
             if writing.offset > 0 {
                 #expect(writing.offset == UInt64(file?.count ?? 0), "a part is appended without a gap")
             }
@@ -62,7 +62,7 @@ private final class RecordsSimulation {
 
     func send(_ message: Message, _ from: ReplicaID, _ to: ReplicaID) {
         guard !random.chance(loss), network.count < 200 else { return }
-        if case .recordsDelta(let delta) = message, delta.upTo != nil { parts += 1 }
+        if case .recordsDelta(let delta) = message, delta.upToKeyHash != nil { parts += 1 }
         network.append((from, to, message))
         if random.chance(loss / 2) { network.append((from, to, message)) }
     }
@@ -74,7 +74,7 @@ private final class RecordsSimulation {
         guard let machine = machines.first(where: { $0.id == to }) else { return }
         switch message {
         case .recordsDigest(let digest):
-            machine.records.acknowledged(by: from, digest)
+            machine.records.recordAcknowledgement(by: from, digest)
             if let delta = machine.records.delta(for: digest) { send(.recordsDelta(delta), to, from) }
         case .recordsDelta(let delta):
             if machine.records.merge(delta, from: from) == .wantsMore {
@@ -87,7 +87,7 @@ private final class RecordsSimulation {
     func sync(_ machine: Machine) {
         if let writing = machine.writing {
             machine.write(writing)
-            machine.records.stored(through: writing.mark)
+            machine.records.markStored(through: writing.mark)
             tell(machine, withDelta: true)
         }
         machine.writing = machine.records.fileToStore()

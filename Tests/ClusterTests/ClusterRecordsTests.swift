@@ -30,8 +30,8 @@ struct ClusterRecordsTests {
     }
 
     private static func pull(_ to: inout ClusterRecords, from: inout ClusterRecords) -> Bool {
-        from.acknowledged(by: to.me, to.digest(for: from.me))
-        to.acknowledged(by: from.me, from.digest(for: to.me))
+        from.recordAcknowledgement(by: to.me, to.digest(for: from.me))
+        to.recordAcknowledgement(by: from.me, from.digest(for: to.me))
         guard let delta = from.delta(for: to.digest(for: from.me)) else { return false }
         #expect((try? Wire.encode(.recordsDelta(delta)).count) ?? .max <= 70_000)
         if to.merge(delta, from: from.me) != .wantsMore { to.store() }
@@ -112,15 +112,15 @@ struct ClusterRecordsTests {
         #expect(!a.isHeld(version, byMajorityOf: known))
         let delta = try #require(a.delta(forPeer: b.me))
         #expect(b.merge(delta, from: a.me) == .changed)
-        a.acknowledged(by: b.me, b.digest(for: a.me))
+        a.recordAcknowledgement(by: b.me, b.digest(for: a.me))
         #expect(!a.isHeld(version, byMajorityOf: known))
         let stored = b.fileToStore()
         let file = try #require(stored)
         #expect(b.fileToStore() == nil)
-        a.acknowledged(by: b.me, b.digest(for: a.me))
+        a.recordAcknowledgement(by: b.me, b.digest(for: a.me))
         #expect(!a.isHeld(version, byMajorityOf: known))
-        b.stored(through: file.mark)
-        a.acknowledged(by: b.me, b.digest(for: a.me))
+        b.markStored(through: file.mark)
+        a.recordAcknowledgement(by: b.me, b.digest(for: a.me))
         #expect(a.isHeld(version, byMajorityOf: known))
         #expect(a.isHeld(version, byMajorityOf: known + [Self.ids[0]]))
         #expect(!a.isHeld(version, byMajorityOf: known + [Self.ids[3]]))
@@ -170,7 +170,7 @@ struct ClusterRecordsTests {
         _ = try a.set("k", to: [1], expiry: nil, at: Self.at(100))
         Self.exchange(&a, &b)
         a = Self.node(0)
-        a.acknowledged(by: b.me, b.digest(for: a.me))
+        a.recordAcknowledgement(by: b.me, b.digest(for: a.me))
         let version = try a.set("j", to: [1], expiry: nil, at: Self.at(1))
         #expect(version.wall > Self.at(100))
         a = Self.node(0)
@@ -187,7 +187,7 @@ struct ClusterRecordsTests {
         let value = [UInt8](repeating: 1, count: ClusterRecords.maximumValue)
         #expect(throws: RecordsError.valueLength(4097)) { try a.set("k", to: value + [1], expiry: nil, at: Self.at(1)) }
         #expect(throws: RecordsError.clock) {
-            try a.set("k", to: [1], expiry: nil, at: ClusterRecords.latestWall + .days(1))
+            try a.set("k", to: [1], expiry: nil, at: ClusterRecords.maximumWallTime + .days(1))
         }
         for number in 0..<(ClusterRecords.maximumBytes / 4200) {
             _ = try a.set("key\(number)", to: value, expiry: nil, at: Self.at(1))
@@ -208,7 +208,7 @@ struct ClusterRecordsTests {
         while let writing = records.fileToStore() {
             #expect(writing.offset == 0 || writing.offset == UInt64(file.count))
             file = writing.offset == 0 ? writing.bytes : file + writing.bytes
-            records.stored(through: writing.mark)
+            records.markStored(through: writing.mark)
         }
     }
 
@@ -226,7 +226,7 @@ struct ClusterRecordsTests {
         let read = try ClusterRecords(me: a.me, file: bytes)
         #expect(read.record("a") == a.record("a") && read.record("b") == a.record("b"))
         #expect(read.record("gone") == a.record("gone") && read.count == 3)
-        #expect(read.digest(for: b.me).through(a.me) == a.record("gone")?.version.wall)
+        #expect(read.digest(for: b.me).latestWriteTime(a.me) == a.record("gone")?.version.wall)
         for index in bytes.indices {
             var damaged = bytes
             damaged[index] ^= 4
@@ -253,7 +253,7 @@ struct ClusterRecordsTests {
             let read = try ClusterRecords(me: a.me, file: Array(bytes[..<cut]))
             let value: UInt8 = cut < ends[1] ? 1 : 2
             #expect(read.value("a", at: Self.at(1)) == [value])
-            #expect(read.digest(for: a.me).through(a.me) == Self.at(Int64(value)))
+            #expect(read.digest(for: a.me).latestWriteTime(a.me) == Self.at(Int64(value)))
         }
         // From the checksum on: what a length says that reaches beyond the end can't be told from a torn part.
         for index in ends[0] + 4..<ends[1] {
@@ -281,7 +281,7 @@ struct ClusterRecordsTests {
             _ = try a.set("count/\(index)", to: [1], expiry: nil, at: Self.at(6000))
             while let writing = a.fileToStore() {
                 written += writing.bytes.count
-                a.stored(through: writing.mark)
+                a.markStored(through: writing.mark)
             }
         }
         #expect(written < whole / 10)
@@ -327,6 +327,6 @@ struct ClusterRecordsTests {
 extension ClusterRecords {
     /// The disk does at once what it is asked.
     mutating func store() {
-        while let file = fileToStore() { stored(through: file.mark) }
+        while let file = fileToStore() { markStored(through: file.mark) }
     }
 }

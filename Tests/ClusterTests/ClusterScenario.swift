@@ -84,7 +84,7 @@ final class ClusterScenario {
     func forgeDeath(of victim: Int, at index: Int) {
         let name = simulation.nodes[victim].id
         simulation.give(index, .disconnected(name, .reset))
-        simulation.give(index, .knocked(name, .refused))
+        simulation.give(index, .portProbed(name, .refused))
     }
 }
 

@@ -37,7 +37,7 @@ final class ClusterSimulation {
         case resume(Int)
         case connect(Int, Int)
         case ended(Int, peer: Int, name: ReplicaID, connection: UInt64, ProcessWatch.End)
-        case knocked(Int, peer: ReplicaID, ProcessWatch.Knock, incarnation: UInt64)
+        case knocked(Int, peer: ReplicaID, ProcessWatch.PortProbeResult, incarnation: UInt64)
         case read(Int, ReadRequest, incarnation: UInt64)
         case fate(Int)
         case fault
@@ -171,7 +171,7 @@ final class ClusterSimulation {
             retryConnect(index, peer)
         case .knocked(let index, let peer, let result, let incarnation):
             guard nodes[index].incarnation == incarnation else { return }
-            give(index, .knocked(peer, result))
+            give(index, .portProbed(peer, result))
         case .read(let index, let request, let incarnation):
             guard nodes[index].incarnation == incarnation, let files = nodes[index].disk[request.journal] else {
                 return
@@ -217,7 +217,7 @@ final class ClusterSimulation {
         node.syncScheduled = []
         var settings = ClusterSettings(me: node.id, incarnation: node.incarnation)
         settings.lease = plan.lease
-        settings.chunk = chunk
+        settings.chunkSize = chunk
         settings.mutations = plan.mutations
         let now = node.local(time)
         var core = ClusterNode(settings: settings, at: now)
@@ -309,8 +309,8 @@ final class ClusterSimulation {
 
     func open(_ node: SimulatedClusterNode) {
         let count = plan.nodes == 3 ? 3 : (random.chance(0.5) ? 3 : 5)
-        guard let acquainted = node.core?.acquainted,
-            let replicas = Opening.replicas(
+        guard let acquainted = node.core?.knownDisks,
+            let replicas = ReplicaPlacement.replicas(
                 count: count, me: node.id, known: acquainted.filter { known in nodes.contains { $0.id == known } },
                 isAlive: { [random] _ in
                     var random = random; return random.chance(0.5)

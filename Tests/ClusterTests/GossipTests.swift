@@ -19,14 +19,14 @@ struct GossipTests {
         for round in 0..<60 {
             let a = Int.random(in: 0..<5, using: &random)
             let b = (a + 1 + round % 4) % 5
-            nodes[a].beat(at: Self.at(Int64(round)))
+            nodes[a].advanceHeartbeat(at: Self.at(Int64(round)))
             nodes[a].merge(nodes[b].deltas(for: nodes[a].digest()), at: Self.at(Int64(round)))
             nodes[b].merge(nodes[a].deltas(for: nodes[b].digest()), at: Self.at(Int64(round)))
         }
         for node in nodes {
             #expect(node.value("zone", of: Self.ids[0]) == [2])
             #expect(node.value("load", of: Self.ids[4]) == [9])
-            #expect(node.known == Self.ids)
+            #expect(node.knownNodes == Self.ids)
         }
     }
 
@@ -58,10 +58,10 @@ struct GossipTests {
         a.merge(b.deltas(for: a.digest()), at: Self.at(100))
         #expect(a.isAlive(Self.ids[1], within: .seconds(2), at: Self.at(2099)))
         #expect(!a.isAlive(Self.ids[1], within: .seconds(2), at: Self.at(2100)))
-        b.beat(at: Self.at(2000))
+        b.advanceHeartbeat(at: Self.at(2000))
         a.merge(b.deltas(for: a.digest()), at: Self.at(2200))
         #expect(a.live(within: .seconds(2), at: Self.at(2300)) == [Self.ids[0], Self.ids[1]])
-        a.died(Self.ids[1])
+        a.markDead(Self.ids[1])
         #expect(!a.isAlive(Self.ids[1], within: .seconds(2), at: Self.at(2300)))
     }
 

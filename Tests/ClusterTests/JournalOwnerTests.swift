@@ -36,10 +36,10 @@ struct JournalOwnerTests {
         var owner = alone(epoch: 2, end: 100)
         #expect(owner.append(count: 50) == 100)
         #expect(owner.end == 150)
-        let half = owner.durable(at: a, upTo: 149)
+        let half = owner.recordDurable(at: a, upTo: 149)
         #expect(!half)
         #expect(owner.phase == .takingOver)
-        let whole = owner.durable(at: a, upTo: 150)
+        let whole = owner.recordDurable(at: a, upTo: 150)
         #expect(whole)
         #expect(owner.phase == .active)
         #expect(owner.committed == 150)
@@ -48,13 +48,16 @@ struct JournalOwnerTests {
     @Test("nothing is committed by counting copies of frames of older epochs (Raft §5.4.2)")
     func ownEpochOnly() {
         var owner = ofThree(end: 100)
-        let old = [owner.durable(at: a, upTo: 100), owner.durable(at: b, upTo: 100), owner.durable(at: c, upTo: 100)]
+        let old = [
+            owner.recordDurable(at: a, upTo: 100), owner.recordDurable(at: b, upTo: 100),
+            owner.recordDurable(at: c, upTo: 100),
+        ]
         #expect(old == [false, false, false])
         #expect(owner.committed == 0)
         _ = owner.append(count: 20)
-        let first = owner.durable(at: a, upTo: 120)
+        let first = owner.recordDurable(at: a, upTo: 120)
         #expect(!first)
-        let second = owner.durable(at: b, upTo: 120)
+        let second = owner.recordDurable(at: b, upTo: 120)
         #expect(second, "with the first own frame everything below it is committed too")
         #expect(owner.committed == 120)
     }
@@ -64,13 +67,13 @@ struct JournalOwnerTests {
         var owner = ofThree(end: 0)
         #expect(owner.majority == 2)
         for _ in 0..<3 { _ = owner.append(count: 10) }
-        _ = owner.durable(at: a, upTo: 30)
+        _ = owner.recordDurable(at: a, upTo: 30)
         #expect(owner.committed == 0)
-        _ = owner.durable(at: c, upTo: 20)
+        _ = owner.recordDurable(at: c, upTo: 20)
         #expect(owner.committed == 20)
-        _ = owner.durable(at: b, upTo: 10)
+        _ = owner.recordDurable(at: b, upTo: 10)
         #expect(owner.committed == 20)
-        _ = owner.durable(at: b, upTo: 30)
+        _ = owner.recordDurable(at: b, upTo: 30)
         #expect(owner.committed == 30)
     }
 
@@ -79,10 +82,10 @@ struct JournalOwnerTests {
         var owner = ofThree(end: 0)
         _ = owner.append(count: 10)
         _ = owner.append(count: 10)
-        _ = owner.durable(at: a, upTo: 20)
-        _ = owner.durable(at: b, upTo: 20)
-        let late = owner.durable(at: b, upTo: 10)
-        let stranger = owner.durable(at: Self.replica("d"), upTo: 20)
+        _ = owner.recordDurable(at: a, upTo: 20)
+        _ = owner.recordDurable(at: b, upTo: 20)
+        let late = owner.recordDurable(at: b, upTo: 10)
+        let stranger = owner.recordDurable(at: Self.replica("d"), upTo: 20)
         #expect(!late && !stranger)
         #expect(owner.committed == 20)
         #expect(owner.acknowledged(by: b) == 20)

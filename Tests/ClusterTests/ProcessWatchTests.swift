@@ -11,54 +11,55 @@ struct ProcessWatchTests {
     @Test("an end and then a refusal prove it")
     func proof() {
         var watch = ProcessWatch()
-        #expect(watch.greeted(incarnation: 5) == .nothing)
-        #expect(watch.ended(.endOfFile, at: Self.at(0)) == .knock)
-        #expect(watch.knocked(.refused, at: Self.at(1)) == .dead(incarnation: 5, byGreeting: false))
+        #expect(watch.handleHello(incarnation: 5) == .nothing)
+        #expect(watch.handleDisconnect(.endOfFile, at: Self.at(0)) == .probePort)
+        #expect(watch.handlePortProbeResult(.refused, at: Self.at(1)) == .dead(incarnation: 5, byGreeting: false))
     }
 
     @Test("our own close, a time-out, or a refusal that nobody asked for prove nothing")
     func noProof() {
         for end in [ProcessWatch.End.closedByUs, .timedOut] {
             var watch = ProcessWatch()
-            _ = watch.greeted(incarnation: 5)
-            #expect(watch.ended(end, at: Self.at(0)) == .nothing)
-            #expect(watch.knocked(.refused, at: Self.at(1)) == .nothing)
-            #expect(watch.asked(at: Self.at(2)) == .nothing)
+            _ = watch.handleHello(incarnation: 5)
+            #expect(watch.handleDisconnect(end, at: Self.at(0)) == .nothing)
+            #expect(watch.handlePortProbeResult(.refused, at: Self.at(1)) == .nothing)
+            #expect(watch.retryPortProbe(at: Self.at(2)) == .nothing)
         }
         var watch = ProcessWatch()
-        _ = watch.greeted(incarnation: 5)
-        #expect(watch.knocked(.refused, at: Self.at(1)) == .nothing)
+        _ = watch.handleHello(incarnation: 5)
+        #expect(watch.handlePortProbeResult(.refused, at: Self.at(1)) == .nothing)
     }
 
     @Test("a connect that ends before Hello is tried each 10 ms for 300 ms; one that hangs is tried when someone asks")
     func again() {
         var watch = ProcessWatch()
-        _ = watch.greeted(incarnation: 5)
-        #expect(watch.ended(.reset, at: Self.at(0)) == .knock)
+        _ = watch.handleHello(incarnation: 5)
+        #expect(watch.handleDisconnect(.reset, at: Self.at(0)) == .probePort)
         var knocks = 0
         var time: Int64 = 0
         while time < 1000 {
-            #expect(watch.knocked(.endedEarly, at: Self.at(time)) == .nothing)
+            #expect(watch.handlePortProbeResult(.endedEarly, at: Self.at(time)) == .nothing)
             guard let deadline = watch.deadline else { break }
             #expect(deadline == Self.at(time + 10))
             #expect(watch.tick(at: Self.at(time + 9)) == .nothing)
             time += 10
-            #expect(watch.tick(at: Self.at(time)) == .knock)
+            #expect(watch.tick(at: Self.at(time)) == .probePort)
             knocks += 1
         }
         #expect(knocks == 30)
-        #expect(watch.asked(at: Self.at(time)) == .knock)
-        #expect(watch.knocked(.hung, at: Self.at(time + 300)) == .nothing)
-        #expect(watch.asked(at: Self.at(time + 400)) == .knock)
-        #expect(watch.knocked(.refused, at: Self.at(time + 401)) == .dead(incarnation: 5, byGreeting: false))
+        #expect(watch.retryPortProbe(at: Self.at(time)) == .probePort)
+        #expect(watch.handlePortProbeResult(.hung, at: Self.at(time + 300)) == .nothing)
+        #expect(watch.retryPortProbe(at: Self.at(time + 400)) == .probePort)
+        #expect(
+            watch.handlePortProbeResult(.refused, at: Self.at(time + 401)) == .dead(incarnation: 5, byGreeting: false))
     }
 
     @Test("a greeting with a higher incarnation proves the earlier ones dead")
     func greeting() {
         var watch = ProcessWatch()
-        _ = watch.greeted(incarnation: 5)
-        #expect(watch.greeted(incarnation: 5) == .nothing)
-        #expect(watch.greeted(incarnation: 8) == .dead(incarnation: 7, byGreeting: true))
+        _ = watch.handleHello(incarnation: 5)
+        #expect(watch.handleHello(incarnation: 5) == .nothing)
+        #expect(watch.handleHello(incarnation: 8) == .dead(incarnation: 7, byGreeting: true))
     }
 }
 
@@ -83,13 +84,13 @@ struct WhoClaimsTests {
     @Test("waits grow: 25, 50, 100 ms for a promise that ends soon; with jitter otherwise")
     func backOff() {
         var soon = BackOff()
-        #expect(soon.promiseEndsSoon(in: .seconds(1)) == .milliseconds(25))
-        #expect(soon.promiseEndsSoon(in: .seconds(1)) == .milliseconds(50))
-        #expect(soon.promiseEndsSoon(in: .milliseconds(60)) == .milliseconds(60))
+        #expect(soon.nextDelayForPromiseEnding(in: .seconds(1)) == .milliseconds(25))
+        #expect(soon.nextDelayForPromiseEnding(in: .seconds(1)) == .milliseconds(50))
+        #expect(soon.nextDelayForPromiseEnding(in: .milliseconds(60)) == .milliseconds(60))
         var failed = BackOff()
         var last = Duration.zero
         for _ in 0..<20 {
-            let wait = failed.failed(chance: 0.5)
+            let wait = failed.nextDelayAfterFailure(chance: 0.5)
             #expect(wait >= last && wait <= .seconds(2))
             last = wait
         }
@@ -125,17 +126,18 @@ struct OpeningTests {
     @Test("exactly so many, this node first, live ones before others, other zones before the same")
     func chooses() {
         let ids = GossipTests.ids
-        #expect(Opening.replicas(count: 1, me: ids[0], known: [], isAlive: { _ in false }) == [ids[0]])
-        #expect(Opening.replicas(count: 3, me: ids[0], known: [ids[1]], isAlive: { _ in true }) == nil)
-        let live = Opening.replicas(count: 3, me: ids[0], known: ids, isAlive: { $0 != ids[1] })
+        #expect(ReplicaPlacement.replicas(count: 1, me: ids[0], known: [], isAlive: { _ in false }) == [ids[0]])
+        #expect(ReplicaPlacement.replicas(count: 3, me: ids[0], known: [ids[1]], isAlive: { _ in true }) == nil)
+        let live = ReplicaPlacement.replicas(count: 3, me: ids[0], known: ids, isAlive: { $0 != ids[1] })
         #expect(live?.first == ids[0] && live?.contains(ids[1]) == false && live?.count == 3)
         let zones = [ids[0]: "x", ids[1]: "x", ids[2]: "x", ids[3]: "y", ids[4]: "z"]
-        let spread = Opening.replicas(
+        let spread = ReplicaPlacement.replicas(
             count: 3, me: ids[0], known: ids, isAlive: { _ in true }, zones: Zones(zones))
         #expect(spread.map(Set.init) == [ids[0], ids[3], ids[4]])
         // A node with a new disk counts once.
         let newDisk = ReplicaID(node: "n1", disk: DiskID(ULID(high: 7, low: 7)))
         #expect(
-            Opening.replicas(count: 3, me: ids[0], known: [ids[1], newDisk], isAlive: { $0 == newDisk }) == nil)
+            ReplicaPlacement.replicas(count: 3, me: ids[0], known: [ids[1], newDisk], isAlive: { $0 == newDisk }) == nil
+        )
     }
 }

@@ -115,7 +115,7 @@ struct ReplicaTests {
         func answer(_ item: ClaimAnswers.Item, to request: ClaimRequest) -> Message {
             .claimAnswers(ClaimAnswers(sentAt: request.sentAt, items: [item]))
         }
-        _ = bench.receive(answer(.would(offer), to: probe), from: 1)
+        _ = bench.receive(answer(.wouldGrant(offer), to: probe), from: 1)
         let claims = bench.sync()
         let claim = try #require(
             claims.lazy.compactMap { if case .claim(let request) = $0 { request } else { nil } }.first)
@@ -124,7 +124,7 @@ struct ReplicaTests {
         #expect(bench.node.journals[Bench.journal]?.owner == nil)
         let question = try #require(
             asked.lazy.compactMap { if case .probe(let request) = $0 { request } else { nil } }.first)
-        _ = bench.handle(.received(answer(.would(offer), to: question), from: added, incarnation: 1))
+        _ = bench.handle(.received(answer(.wouldGrant(offer), to: question), from: added, incarnation: 1))
         _ = bench.sync()
         #expect(bench.node.journals[Bench.journal]?.owner != nil)
     }
@@ -147,7 +147,7 @@ struct ReplicaTests {
             asked.lazy.compactMap { if case .probe(let request) = $0 { request } else { nil } }.first)
         let epoch = try #require(question.items.first?.epoch)
         let offer = ClaimAnswers.Offer(journal: Bench.journal, epoch: epoch, lastEpoch: 0, end: 0, isWhole: true)
-        let answer = Message.claimAnswers(ClaimAnswers(sentAt: question.sentAt, items: [.would(offer)]))
+        let answer = Message.claimAnswers(ClaimAnswers(sentAt: question.sentAt, items: [.wouldGrant(offer)]))
         _ = bench.handle(.received(answer, from: renewed, incarnation: 2))
         _ = bench.sync()
         #expect(bench.node.journals[Bench.journal]?.owner == nil)
@@ -197,15 +197,15 @@ struct ReplicaTests {
         var bench = Bench(2, promise: Self.other, frames: 2, epoch: 3)
         _ = bench.handle(.greeted(Bench.ids[1], incarnation: 1))
         let knocks = bench.handle(.disconnected(Bench.ids[1], .reset))
-        #expect(knocks.contains { if case .request(.knock(Bench.ids[1])) = $0 { true } else { false } })
+        #expect(knocks.contains { if case .request(.probePort(Bench.ids[1])) = $0 { true } else { false } })
         var later = bench
-        _ = bench.handle(.knocked(Bench.ids[1], .refused))
+        _ = bench.handle(.portProbed(Bench.ids[1], .refused))
         let freed = bench.claim(4, from: 0).isGranted
         #expect(freed)
 
         // Promised anew to the same node while the knock was under way.
         let anew = later.claim(4, from: 1).isGranted
-        _ = later.handle(.knocked(Bench.ids[1], .refused))
+        _ = later.handle(.portProbed(Bench.ids[1], .refused))
         let stolen = later.claim(5, from: 0).isGranted
         #expect(anew && !stolen)
     }

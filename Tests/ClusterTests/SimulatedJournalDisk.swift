@@ -67,11 +67,11 @@ struct SimulatedJournalFiles {
         durable.apply(operation)
         switch operation {
         case .write(let offset, let bytes):
-            durableRuns.cut(to: UInt64(offset))
+            durableRuns.truncate(to: UInt64(offset))
             for frame in walkFrames(bytes, of: journal, at: UInt64(offset)) {
                 durableRuns.append(count: UInt64(frame.length), epoch: frame.epoch)
             }
-        case .cut(let length): durableRuns.cut(to: UInt64(length))
+        case .cut(let length): durableRuns.truncate(to: UInt64(length))
         case .writeTombstone: durableRuns = EpochRuns()
         case .promise: break
         }

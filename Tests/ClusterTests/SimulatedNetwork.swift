@@ -61,7 +61,7 @@ extension ClusterSimulation {
                 invariants.committed(journal, epoch: epoch, upTo: end, by: node)
             case .lost(let journal, let epoch, let reason):
                 tell("\(node.name) loses \(journal.short) epoch \(epoch): \(reason)")
-            case .replicated, .unwound, .retired, .lateOutcome, .died, .reverted, .asked, .answered: break
+            case .replicated, .truncated, .retired, .lateOutcome, .died, .reverted, .asked, .answered: break
             }
         }
     }
@@ -70,8 +70,8 @@ extension ClusterSimulation {
         switch request {
         case .send(let peer, let message): send(message, to: peer, from: node)
         case .disk(let request): carryOut(request, of: node)
-        case .met(let peer): node.acquainted.insert(peer)
-        case .knock(let peer): knock(peer, by: node)
+        case .rememberPeerDisk(let peer): node.acquainted.insert(peer)
+        case .probePort(let peer): knock(peer, by: node)
         case .stop(let reason): invariants.fail("\(node.name) stops: \(reason)")
         }
     }
@@ -85,7 +85,7 @@ extension ClusterSimulation {
             ask(.promise(promise), journal, mark, node)
         case .write(let journal, let offset, let bytes, let mark):
             ask(.write(offset: Int(offset), bytes), journal, mark, node)
-        case .cut(let journal, let length, let mark):
+        case .truncate(let journal, let length, let mark):
             tell("\(node.name) cuts \(journal.short) to \(length)")
             invariants.cut(journal, to: length, by: node)
             ask(.cut(Int(length)), journal, mark, node)
@@ -94,12 +94,12 @@ extension ClusterSimulation {
             invariants.entombed(tombstone.journal, by: node)
             ask(.writeTombstone(tombstone), tombstone.journal, mark, node)
         case .forgetTombstone(let journal): node.disk[journal] = nil
-        case .damaged(let journal):
+        case .markDamaged(let journal):
             tell("\(node.name)'s copy of \(journal.short) is not whole")
             node.disk[journal]?.cache.isWhole = false
             node.disk[journal]?.durable.isWhole = false
             invariants.touched(journal)
-        case .whole(let journal):
+        case .clearDamagedMark(let journal):
             tell("\(node.name)'s copy of \(journal.short) is whole again")
             node.disk[journal]?.cache.isWhole = true
             node.disk[journal]?.durable.isWhole = true
@@ -161,12 +161,12 @@ extension ClusterSimulation {
 
     /// A connect to where that process listened: refused only by a machine that is up and has no such process.
     private func knock(_ peer: ReplicaID, by node: SimulatedClusterNode) {
-        let result: ProcessWatch.Knock
+        let result: ProcessWatch.PortProbeResult
         var after = delay()
         if let other = nodes.first(where: { $0.name == peer.node }) {
             if !isReachable(node.index, other.index) || poweredOff.contains(other.index) || other.isPaused {
                 result = .hung
-                after += ProcessWatch.connectLimit.nanoseconds
+                after += ProcessWatch.connectTimeout.nanoseconds
             } else if other.isUp {
                 result = random.chance(0.2) ? .endedEarly : .greeted
             } else {

@@ -10,10 +10,10 @@ struct VersionGateTests {
         #expect(gate.mayWrite(1) && !gate.mayWrite(2))
         #expect(gate.step(to: 2, live: [1...3, 1...2], isHeard: false) == .mark(2))
         gate.mark(2)
-        #expect(!gate.mayWrite(2) && gate.announced == "2-3" && gate.spoken == 1...3)
+        #expect(!gate.mayWrite(2) && gate.announcedRange == "2-3" && gate.helloVersionRange == 1...3)
         #expect(gate.step(to: 2, live: [2...3, 2...2], isHeard: false) == .activate(2))
         gate.activate(2)
-        #expect(gate.mayWrite(2) && !gate.mayWrite(3) && gate.spoken == 2...3)
+        #expect(gate.mayWrite(2) && !gate.mayWrite(3) && gate.helloVersionRange == 2...3)
         #expect(gate.step(to: 2, live: [], isHeard: true) == nil)
         #expect(gate.step(to: 1, live: [], isHeard: true) == nil)
     }
@@ -31,12 +31,12 @@ struct VersionGateTests {
     @Test("a build changes to no version that it can't read, and a marked disk is as good as an active version")
     func limits() {
         #expect(VersionGate(readable: 1...2).step(to: 3, live: [], isHeard: true) == nil)
-        #expect(VersionGate(readable: 1...2, marked: 2).mayWrite(2))
+        #expect(VersionGate(readable: 1...2, diskVersion: 2).mayWrite(2))
     }
 
     @Test("what a node announces is read back; rubbish is not")
     func announcements() {
-        #expect(VersionGate.announced(VersionGate(readable: 1...3, marked: 2).announced) == 2...3)
-        for text in ["", "1", "2-1", "1-2-3", "a-b", "1-"] { #expect(VersionGate.announced(text) == nil) }
+        #expect(VersionGate.parseAnnouncedRange(VersionGate(readable: 1...3, diskVersion: 2).announcedRange) == 2...3)
+        for text in ["", "1", "2-1", "1-2-3", "a-b", "1-"] { #expect(VersionGate.parseAnnouncedRange(text) == nil) }
     }
 }

@@ -20,20 +20,21 @@ struct WireTests {
         let request = ClaimRequest(
             sentAt: Instant(nanoseconds: -5),
             items: [ClaimRequest.Item(journal: journal, epoch: 4, lease: .seconds(2))])
-        var refusing = PulseReply(sentAt: Instant(nanoseconds: 2), digest: [], deltas: [], renewed: [], lost: [])
+        var refusing = HeartbeatReply(sentAt: Instant(nanoseconds: 2), digest: [], deltas: [], renewed: [], lost: [])
         var reporting = refusing
         refusing.unwanted = [journal, journal]
         let mark = ProgressMark(incarnation: 1 << 41, step: .max)
         reporting.progress = ProgressReport(
-            runs: [.zero, mark], lost: mark,
-            uncheckedVotes: [UncheckedVote(journal: journal, incarnation: 3, lost: mark)], seen: mark)
+            runs: [.zero, mark], highestLostMark: mark,
+            uncheckedVotes: [UncheckedVote(journal: journal, incarnation: 3, highestLostMark: mark)],
+            lastSeenReceiverMark: mark)
         return [
-            .pulse(Pulse(sentAt: Instant(nanoseconds: 1), digest: [digest, digest], renewals: [item])),
+            .pulse(Heartbeat(sentAt: Instant(nanoseconds: 1), digest: [digest, digest], renewals: [item])),
             .pulseReply(refusing), .pulseReply(reporting),
             .pulseReply(
-                PulseReply(
+                HeartbeatReply(
                     sentAt: Instant(nanoseconds: 2), digest: [digest], deltas: [delta], renewed: [item],
-                    lost: [PulseReply.Lost(journal: journal, epoch: 1, promised: 2)])),
+                    lost: [HeartbeatReply.Lost(journal: journal, epoch: 1, promised: 2)])),
             .append(
                 Append(
                     journal: journal, epoch: 7, lease: .milliseconds(500), previousOffset: 10, previousEpoch: 6,
@@ -48,7 +49,7 @@ struct WireTests {
                 ClaimAnswers(
                     sentAt: Instant(nanoseconds: 3),
                     items: [
-                        .would(offer), .granted(offer),
+                        .wouldGrant(offer), .granted(offer),
                         .refused(journal, epoch: 1, promised: 2, expiresIn: .milliseconds(3)), .buried(journal),
                     ])),
             .fetch(Fetch(journal: journal, epoch: 1, previousOffset: 2, previousEpoch: 3)),
@@ -69,13 +70,14 @@ struct WireTests {
                         fingerprint: Fingerprint(.content, high: 1, low: 2), id: MessageID(ULID(high: 3, low: 4)),
                         age: .milliseconds(5))
                 ]),
-            .ask(Ask(id: ULID(high: 1, low: 1), timeout: .seconds(5), what: [1])),
-            .answer(Answer(id: ULID(high: 1, low: 1), part: 2, hasMore: true, what: [])),
+            .ask(Ask(id: ULID(high: 1, low: 1), timeout: .seconds(5), payload: [1])),
+            .answer(Answer(id: ULID(high: 1, low: 1), part: 2, hasMore: true, payload: [])),
             .recordsDigest(
-                RecordsDigest(heads: [.init(node: a, through: WallTime(milliseconds: 4))], after: .max)),
+                RecordsDigest(heads: [.init(node: a, through: WallTime(milliseconds: 4))], afterKeyHash: .max)),
             .recordsDelta(
                 RecordsDelta(
-                    claims: [.init(node: b, through: WallTime(milliseconds: 9))], after: nil, upTo: 0,
+                    senderHeads: [.init(node: b, through: WallTime(milliseconds: 9))], afterKeyHash: nil,
+                    upToKeyHash: 0,
                     records: [
                         ClusterRecord(
                             key: "drain/a", value: [1],
@@ -207,11 +209,12 @@ struct AcquaintancesTests {
         return hello
     }
 
-    static func refusal(_ hello: Hello, live: [ReplicaID] = [], after earlier: [Hello] = []) -> Acquaintances.Refusal? {
-        var acquaintances = Acquaintances(me: WireTests.b, cluster: "c", protocols: 1...4)
+    static func refusal(_ hello: Hello, live: [ReplicaID] = [], after earlier: [Hello] = []) -> HelloValidator.Refusal?
+    {
+        var acquaintances = HelloValidator(me: WireTests.b, cluster: "c", protocols: 1...4)
         do {
-            for earlier in earlier { try acquaintances.greet(earlier, live: []) }
-            try acquaintances.greet(hello, live: live)
+            for earlier in earlier { try acquaintances.accept(earlier, live: []) }
+            try acquaintances.accept(hello, live: live)
             return nil
         } catch {
             return error

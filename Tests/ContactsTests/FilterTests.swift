@@ -6,7 +6,7 @@ import Testing
 private let now = WallTime(milliseconds: 1_798_761_600_000)  // 2027-01-01
 
 private func contact(_ attributes: KeyValuePairs<String, String>) throws -> Contact {
-    var contact = try Contact(address: "Ann@Example.net", added: now + .days(-10) + .hours(1))
+    var contact = try Contact(address: "Ann@Example.net", addedAt: now + .days(-10) + .hours(1))
     try contact.merge(attributes.map { Contact.Attribute($0, $1) })
     return contact
 }

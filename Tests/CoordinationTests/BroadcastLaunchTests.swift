@@ -106,7 +106,9 @@ private final class Simulation {
         let others = stores[node].filter { $0.key != id }.sorted { $0.key < $1.key }
         let duplicates = others.map(\.value).filter { !$0.isCancelled || $0.publishedCount > 0 }
         func found(_ isIncluded: (Entries) -> Bool) -> Launch.Outcome {
-            .found(others.filter { isIncluded($0.value) }.map { .init($0.key, $0.value.status, conflict: .duplicate) })
+            .found(
+                others.filter { isIncluded($0.value) }.map { .init($0.key, $0.value.status, conflictError: .duplicate) }
+            )
         }
         func confirm(_ isConfirmed: Bool) { then(isConfirmed ? .done : .unconfirmed(.noMajority)) }
         switch step {

@@ -132,11 +132,11 @@ private final class Simulation {
         let quarantined = quarantined[node]
         knowErasures.remove(node)
         damaged.remove(node)
-        cluster.gather(live, from: node, needing: live.count) { peer -> HistorySurvey.Overview? in
+        cluster.gather(live, from: node, needing: live.count) { peer -> ClusterHistoryOverview.Overview? in
             (self.files[peer].mapValues { "\($0.stamp)" }, [:])
         } receive: { [self] overviews in
             guard let overviews else { return scheduleRound(at: node) }
-            let survey = HistorySurvey(
+            let survey = ClusterHistoryOverview(
                 me: "\(node)", overviews: byName(overviews), absent: cluster.nodes.count - live.count,
                 replicas: Simulation.replicas)
             copying[node].beginRound(survey, quarantined: quarantined, today: Simulation.days[1])

@@ -75,9 +75,10 @@ private final class Simulation {
                 cluster.ask(voter.index, from: node) { [self] in
                     let peers = Liveness(cluster: cluster, node: voter.index)
                     let isGranted = claims[voter.index].grant(message, to: replica(node), peers, at: cluster.now)
-                    return RequestClaimVote(isGranted: isGranted, stored: stored[voter.index][message.name]).encoded
+                    return RequestClaimVote(isGranted: isGranted, storedResponse: stored[voter.index][message.name])
+                        .encoded
                 } receive: { [self] (response: [UInt8]?) in
-                    perform(claims[node].count(response.map(RequestClaimVote.init), on: message), at: node)
+                    perform(claims[node].recordVote(response.map(RequestClaimVote.init), on: message), at: node)
                 }
             case .sendRelease(let message, let voter):
                 cluster.send(to: voter.index) { [self] in claims[voter.index].revoke(message) }
@@ -109,7 +110,7 @@ private final class Simulation {
         requests[id].state = .working
         cluster.after(request.work, on: request.node) { [self] in
             guard cluster.random.chance(0.3) else { return release() }
-            let entry = StoredResponse(name: request.name, digest: "", answer: "sent", at: .epoch).stored
+            let entry = StoredResponse(name: request.name, digest: "", answer: "sent", at: .epoch).storeEntry
             stored[request.node][request.name] = entry
             cluster.askMajority(
                 from: request.node, { self.stored[$0][request.name] = entry }, receive: { _ in release() })

@@ -80,7 +80,7 @@ struct ConnectionTests {
         try await onLoop { loop in
             let pair = try await Pair(on: loop)
             for number in 0..<10 { pair.client.write(Array("250-\(number)\r\n".utf8)) }
-            #expect(pair.client.queuedOutput == 70)
+            #expect(pair.client.queuedByteCount == 70)
             // A read that has to wait sends what is queued first.
             let client = pair.client
             let reading = loop.spawnLocal {
@@ -116,13 +116,13 @@ struct ConnectionTests {
                 while sent < total {
                     client.write(piece)
                     sent += piece.count
-                    #expect(client.queuedOutput <= Connection.lowWater + piece.count)
+                    #expect(client.queuedByteCount <= Connection.lowWater + piece.count)
                     do { try await client.flush(deadline: soon(60)) } catch { break }
                 }
                 client.close()
             }
             // The kernel's buffers fill up, so the writer waits with much output still queued.
-            try await loop.turn { client.queuedOutput > Connection.lowWater }
+            try await loop.turn { client.queuedByteCount > Connection.lowWater }
             #expect(sent < total / 2)
             var received = 0
             var right = true
@@ -155,7 +155,7 @@ struct ConnectionTests {
             let writing = loop.spawnLocal {
                 client.write([UInt8](repeating: 7, count: total))
                 do { try await client.flush(until: .empty, deadline: soon()) } catch { Issue.record(error) }
-                #expect(client.queuedOutput == 0)
+                #expect(client.queuedByteCount == 0)
                 client.close()
             }
             var received = 0
@@ -291,7 +291,7 @@ struct ConnectionTests {
         try await onLoop { loop in
             let pair = try await Pair(on: loop)
             try await pair.client.say("unread")
-            let descriptor = pair.server.raw
+            let descriptor = pair.server.rawDescriptor
             try await loop.turn {
                 var unread: CInt = 0
                 return ioctl(descriptor, UInt(FIONREAD), &unread) == 0 && unread > 0

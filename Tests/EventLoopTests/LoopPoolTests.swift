@@ -91,9 +91,9 @@ struct LoopPoolTests {
             pair.server.pool = pool
             try await pair.client.say("EHLO in the clear\r\n")
             let error = await #expect(throws: ConnectionError.self) {
-                try await pair.server.beginTLS(server: try certificates.server(), deadline: soon())
+                try await pair.server.startImplicitTLS(server: try certificates.server(), deadline: soon())
             }
-            #expect(error?.description.hasPrefix("TLS failed") == true && pair.server.closedBecause == error)
+            #expect(error?.description.hasPrefix("TLS failed") == true && pair.server.closeReason == error)
         }
     }
 
@@ -110,7 +110,7 @@ struct LoopPoolTests {
                 try await pair.server.flush(deadline: Clock.instant() + .milliseconds(300))
             }
             #expect(try await pair.client.readMore(deadline: soon()))
-            #expect(pair.client.unread <= BufferPool.pieceSize)
+            #expect(pair.client.unread <= BufferPool.bufferSize)
             #expect(try await pair.client.take(100_000) == Array(sent.prefix(100_000)))
             pair.close()
         }
@@ -127,7 +127,7 @@ struct LoopPoolTests {
             pair.client.write([0x2e])
             // Outlasts the first permit.
             await #expect(throws: ConnectionError.timedOut) {
-                try await pair.client.flush(deadline: Clock.instant() + SocketProxy.permitTime * 3)
+                try await pair.client.flush(deadline: Clock.instant() + SocketProxy.sendPermitDuration * 3)
             }
             isTrue = staysTrue
             var (count, hasDot) = (0, false)

@@ -185,7 +185,7 @@ struct LoopTests {
             for token in due {
                 guard let deadline = deadlines[token] else { continue }
                 if deadline <= now {
-                    #expect(now - deadline < 2 * DeadlineWheel.tick + 5_000_000)
+                    #expect(now - deadline < 2 * DeadlineWheel.tickNanoseconds + 5_000_000)
                     deadlines[token] = nil
                 } else {
                     _ = wheel.add(token, at: Instant(nanoseconds: deadline))

@@ -8,11 +8,11 @@ struct PacketLossTests {
     func window() {
         var loss = PacketLoss()
         loss.add(sent: 20, retransmitted: 9)
-        #expect(loss.share == 0)
+        #expect(loss.lossRatio == 0)
         loss.add(sent: 100, retransmitted: 20)
-        #expect(loss.share == 0.2)
+        #expect(loss.lossRatio == 0.2)
         for sample in 1...6 as ClosedRange<UInt32> { loss.add(sent: 100 + 10 * sample, retransmitted: 20) }
-        #expect(loss.share == 0)
+        #expect(loss.lossRatio == 0)
     }
 
     @Test("counters may wrap around")
@@ -20,6 +20,6 @@ struct PacketLossTests {
         var loss = PacketLoss()
         for _ in 0...6 { loss.add(sent: .max - 49, retransmitted: .max) }
         loss.add(sent: 50, retransmitted: 24)
-        #expect(loss.share == 0.25)
+        #expect(loss.lossRatio == 0.25)
     }
 }

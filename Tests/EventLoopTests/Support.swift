@@ -68,8 +68,8 @@ struct Pair {
 extension Connection {
     // `#expect` cannot look into a value that cannot be copied.
     var unread: Int { input.count }
-    var inputRoom: Int { input.room }
-    var outputRoom: Int { output.room }
+    var inputRoom: Int { input.allocatedCapacity }
+    var outputRoom: Int { output.allocatedCapacity }
 
     /// Reads exactly `count` bytes.
     func take(_ count: Int, deadline: Instant = soon()) async throws -> [UInt8] {

@@ -28,7 +28,7 @@ private func outcome(_ connection: Connection, _ go: () async throws(ConnectionE
 /// Runs successive handshakes, each on a new connection to the same listener. After each, a byte is echoed so that the
 /// client receives its session tickets.
 private func shake(
-    _ count: Int = 1, server: TLSServerContext, clients: TLSClientCheck? = nil, client: TLSClientContext,
+    _ count: Int = 1, server: TLSServerContext, clients: ClientCertificatePolicy? = nil, client: TLSClientContext,
     name: String?, verify: TLSVerification = .full
 ) async throws -> [Shaken] {
     let results = Box<[Shaken]>([])
@@ -100,13 +100,13 @@ struct TLSServerTests {
         }
         let known = try certificates.issue("app", for: "DNS:app.example")
         let stranger = try others.issue("app", for: "DNS:app.example")
-        let optional = try TLSClientCheck(.optional, authorityFile: certificates.authority)
-        let required = try TLSClientCheck(.required, authorityFile: certificates.authority)
+        let optional = try ClientCertificatePolicy(.optional, authorityFile: certificates.authority)
+        let required = try ClientCertificatePolicy(.required, authorityFile: certificates.authority)
         for (files, check, isServed, isVerified) in [
             (known, optional, true, true), (known, required, true, true), (stranger, optional, true, false),
             (stranger, required, false, false), (nil, optional, true, false), (nil, required, false, false),
-            (known, try TLSClientCheck(.optional, authorityFile: nil), true, false), (known, nil, true, false),
-        ] as [(CertificateFiles?, TLSClientCheck?, Bool, Bool)] {
+            (known, try ClientCertificatePolicy(.optional, authorityFile: nil), true, false), (known, nil, true, false),
+        ] as [(CertificateFiles?, ClientCertificatePolicy?, Bool, Bool)] {
             // The second handshake resumes the session, and must count as verified too.
             let context = try client(files)
             for name in ["mail.example", "mx.example"] {
@@ -156,12 +156,12 @@ struct TLSServerTests {
         let session = try #require(client.sessions.remove(for: key))
         #expect(session.isForOneUse && client.sessions.remove(for: key) == nil)
         for _ in 0..<20 { client.sessions.keep(session, for: key) }
-        #expect(client.sessions.count == TLSSessions.perServer)
-        for port in 0..<UInt16(TLSSessions.servers + 10) {
+        #expect(client.sessions.count == TLSSessions.maximumSessionsPerServer)
+        for port in 0..<UInt16(TLSSessions.maximumServers + 10) {
             other.peer = .ip(.v4(0x7F00_0001), port: port)
             client.sessions.keep(session, for: other)
         }
-        #expect(client.sessions.count == TLSSessions.servers)
+        #expect(client.sessions.count == TLSSessions.maximumServers)
         client.sessions.forget(other)
         #expect(client.sessions.remove(for: other) == nil)
     }
@@ -180,7 +180,7 @@ struct TLSServerTests {
                 // The whole ClientHello is in our buffer, not in the socket.
                 _ = try? await inner.readMore(deadline: soon())
                 #expect(inner.unread > 100)
-                try? await inner.beginTLS(server: server, deadline: soon())
+                try? await inner.startImplicitTLS(server: server, deadline: soon())
                 try? await inner.echo()
             }
             try await pair.client.startTLS(client: client, serverName: "mail.example", verify: .full, deadline: soon())
@@ -196,10 +196,10 @@ struct TLSServerTests {
         try await onLoop { loop in
             let core = loop.core
             let order = Box<[Int]>([])
-            #expect(core.handshakes.isFree)
+            #expect(core.handshakes.canStartHandshake)
             core.handshakes.spend(HandshakeBudget.timePerTurn)
-            #expect(!core.handshakes.isFree)
-            let turn = core.turn
+            #expect(!core.handshakes.canStartHandshake)
+            let turn = core.turnNumber
             let tasks = (0..<5).map { number in
                 loop.spawnLocal {
                     await withUnsafeContinuation { core.handshakes.wait($0) }
@@ -210,7 +210,7 @@ struct TLSServerTests {
             }
             for task in tasks { await task.value }
             #expect(order.value == [0, 1, 2, 3, 4])
-            #expect(core.turn - turn >= 3)
+            #expect(core.turnNumber - turn >= 3)
         }
     }
 
@@ -222,8 +222,8 @@ struct TLSServerTests {
             "sha256//CwsLCwsLCwsLCwsLCwsLCwsLCwsLCwsLCwsLCwsLCws=",
         ])
     func digests(_ text: String) {
-        #expect(TLSCertificate.digest(text) == [UInt8](repeating: 0x0b, count: 32))
-        #expect(TLSCertificate.digest(String(text.dropLast())) == nil)
+        #expect(TLSCertificate.parseDigest(text) == [UInt8](repeating: 0x0b, count: 32))
+        #expect(TLSCertificate.parseDigest(String(text.dropLast())) == nil)
     }
 
     @Test("an encrypted key is an error, and no question to the terminal", .needs("openssl"))

@@ -13,7 +13,7 @@ struct EventLimitsTests {
         (event.eventID, event.text, event.remoteHost) = (long, long, long)
         let record = FeedbackRecord(
             message: MessageID(.zero), recipient: Array(event.recipient.utf8), upstream: "ses", event: event,
-            heard: WallTime(milliseconds: 0), source: "event")
+            receivedAt: WallTime(milliseconds: 0), source: "event")
         let sizes = [
             record.recipient.count, record.text.count, record.eventID.utf8.count, record.remoteHost.utf8.count,
         ]

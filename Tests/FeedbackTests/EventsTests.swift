@@ -13,7 +13,7 @@ struct EventsTests {
 
     private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
-    private func events(_ reading: EventsReading) throws -> [ReportedEvent] {
+    private func events(_ reading: EventsParseResult) throws -> [ReportedEvent] {
         guard case .events(let events, _, _) = reading else {
             Issue.record("\(reading)")
             return []
@@ -60,7 +60,7 @@ struct EventsTests {
     }
 
     /// The same in a notification whose signature nobody looks at.
-    private func unsigned(_ message: String) throws -> EventsReading {
+    private func unsigned(_ message: String) throws -> EventsParseResult {
         let text = String(decoding: try JSONEncoder().encode(message), as: UTF8.self)
         let head = #"{"Type":"Notification","MessageId":"1","TopicArn":"t","Signature":"AAAA","Message":"#
         let notification = head + text + "}"
@@ -184,7 +184,8 @@ struct EventsTests {
 
     // MARK: Mailgun
 
-    private func mailgun(_ body: String, _ secret: String = "mailgun-signing-key", at: WallTime? = nil) -> EventsReading
+    private func mailgun(_ body: String, _ secret: String = "mailgun-signing-key", at: WallTime? = nil)
+        -> EventsParseResult
     {
         MailgunEvents.read(EventRequest(headers: [], body: bytes(body)), secret: bytes(secret), at: at ?? now)
     }
@@ -246,7 +247,7 @@ struct EventsTests {
 
     // MARK: Postmark
 
-    private func postmark(_ body: String, _ authorization: String) -> EventsReading {
+    private func postmark(_ body: String, _ authorization: String) -> EventsParseResult {
         PostmarkEvents.read(
             EventRequest(headers: [("Authorization", authorization)], body: bytes(body)),
             secret: bytes("user:pass word"))
@@ -259,11 +260,11 @@ struct EventsTests {
         #expect(MailgunEvents.field(naming: id) == "X-Mailgun-Variables: {\"baton-id\": \"\(id)\"}\r\n")
         let returned = #""baton-id": "\#(id)""#
         let postmark = EventSamples.postmarkDelivery.replacing(#""Metadata": {"#, with: #""Metadata": {"# + returned)
-        #expect(try events(self.postmark(postmark, "Basic dXNlcjpwYXNzIHdvcmQ=")).map(\.sentID) == [id])
+        #expect(try events(self.postmark(postmark, "Basic dXNlcjpwYXNzIHdvcmQ=")).map(\.batonMessageID) == [id])
         let mailgun = EventSamples.mailgunFailed.replacing(
             #""user-variables": {"#, with: #""user-variables": {"# + returned)
-        #expect(try events(self.mailgun(mailgun)).map(\.sentID) == [id])
-        #expect(try events(self.mailgun(EventSamples.mailgunFailed)).map(\.sentID) == [nil])
+        #expect(try events(self.mailgun(mailgun)).map(\.batonMessageID) == [id])
+        #expect(try events(self.mailgun(EventSamples.mailgunFailed)).map(\.batonMessageID) == [nil])
     }
 
     @Test("Postmark: bounce, delivery and complaint, by the URL's user and password")
@@ -295,7 +296,7 @@ struct EventsTests {
     private let tags = EnvelopeTags(
         secrets: [Array("a secret of some length".utf8)], senders: [("own", "b+{id}@b.example.net")])
 
-    private func plain(_ body: String, _ secret: String = "s3cret") -> EventsReading {
+    private func plain(_ body: String, _ secret: String = "s3cret") -> EventsParseResult {
         PlainEvents.read(
             EventRequest(headers: [("authorization", "Bearer \(secret)")], body: bytes(body)), secret: bytes("s3cret"),
             tags: tags, at: now)

@@ -10,8 +10,9 @@ struct SentIndexTests {
     private let journal = JournalID(ULID(high: 1, low: 1))
     private let now = WallTime(milliseconds: 1_760_000_000_000)
 
-    private func sent(_ number: UInt64, _ at: WallTime, recipient: Int = 0) -> SentIndex.Sent {
-        SentIndex.Sent(message: id(number), journal: journal, recipient: recipient, at: at, isOwn: true)
+    private func sent(_ number: UInt64, _ at: WallTime, recipient: Int = 0) -> SentIndex.SentDelivery {
+        SentIndex.SentDelivery(
+            message: id(number), journal: journal, recipient: recipient, at: at, isSentByThisNode: true)
     }
 
     private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
@@ -68,7 +69,8 @@ struct SentIndexTests {
         reported.enhanced = EnhancedCode(5, 7, 1)
         reported.text = "blocked"
         return FeedbackRecord(
-            message: id(message), recipient: bytes(recipient), upstream: "ses", event: reported, heard: heard ?? now,
+            message: id(message), recipient: bytes(recipient), upstream: "ses", event: reported,
+            receivedAt: heard ?? now,
             source: "event")
     }
 
@@ -76,16 +78,16 @@ struct SentIndexTests {
     func heard() {
         var heard = SeenEvents()
         heard.add(record(event: "e1"))
-        #expect(heard.knows(record(event: "e1")))
-        #expect(heard.knows(record(event: "e2")))
-        #expect(heard.knows(record(.bounced, 1, "A@B.example")))
-        #expect(heard.knows(record(.complained, 2, "x@y.example", event: "e1")))
-        #expect(!heard.knows(record(.complained, event: "e3")))
-        #expect(!heard.knows(record(.bounced, 2)))
+        #expect(heard.contains(record(event: "e1")))
+        #expect(heard.contains(record(event: "e2")))
+        #expect(heard.contains(record(.bounced, 1, "A@B.example")))
+        #expect(heard.contains(record(.complained, 2, "x@y.example", event: "e1")))
+        #expect(!heard.contains(record(.complained, event: "e3")))
+        #expect(!heard.contains(record(.bounced, 2)))
         heard.add(record(.delivered, 8, heard: now + .days(13)))
-        #expect(heard.knows(record(event: "e1")))
+        #expect(heard.contains(record(event: "e1")))
         heard.add(record(.delivered, 9, heard: now + .days(15)))
-        #expect(!heard.knows(record(event: "e1")))
+        #expect(!heard.contains(record(event: "e1")))
     }
 
     @Test("a record of a released version is read, and rubbish is refused")

@@ -17,7 +17,7 @@ func fuzzTrackedBody(_ bytes: [UInt8]) throws(Broken) {
         return EditableMessage(tracked).bodies.first?.content ?? []
     }
     var plan = TrackingPlan()
-    (plan.clicksInHTML, plan.clicksInText) = (true, true)
+    (plan.tracksClicksInHTML, plan.tracksClicksInText) = (true, true)
     let (before, after) = (Array(HTMLScanner(bytes)), Array(HTMLScanner(apply(plan, type: "html"))))
     try expect(before.map(\.name) == after.map(\.name), "the tags changed")
     try expect(
@@ -27,9 +27,10 @@ func fuzzTrackedBody(_ bytes: [UInt8]) throws(Broken) {
         try expect(link.target.lowercased().hasPrefix("http"), "a target is no HTTP URL")
     }
     try expect(HTMLText(bytes).text.utf8.allSatisfy { $0 >= 0x20 || $0 == 0x0a }, "the text has a control character")
-    let page = UnsubscribePage.question.html(title: nil, sender: "", languages: String(decoding: bytes, as: UTF8.self))
+    let page = UnsubscribePage.confirmationPrompt.html(
+        title: nil, sender: "", languages: String(decoding: bytes, as: UTF8.self))
     try expect(page.contains(bytes: "<button"), "the page has no button")
-    plan.opens = true
+    plan.tracksOpens = true
     plan.unsubscribe = UnsubscribeLinks(list: "news", placeholders: ["pm:unsubscribe", "%asm_x%"], footer: .init())
     for type in ["html", "plain"] { try expect(!apply(plan, type: type).isEmpty, "the body is gone") }
 }

@@ -15,7 +15,7 @@ func fuzzFilter(_ bytes: [UInt8]) throws(Broken) {
     do { _ = try Filter(text) } catch {
         return try expect(error.description.hasPrefix("column") || text.utf8.count > 4096, "an error has no place")
     }
-    guard var contact = try? Contact(address: "ann@example.net", added: now),
+    guard var contact = try? Contact(address: "ann@example.net", addedAt: now),
         (try? contact.merge([.init("a", "Ärger"), .init("n", "-1.5"), .init("d", "2026-12-01")])) != nil
     else { throw Broken("the sample contact is invalid") }
     // The negation may exceed the limits.

@@ -34,7 +34,7 @@ func fuzzPostfixTable(_ bytes: [UInt8]) throws(Broken) {
         try expect(!entry.key.contains(bytes: "?"), "a pattern has a wildcard that its expression lacks")
         try expect(!entry.value.contains(bytes: "$"), "a result has an unresolved substitution")
     }
-    let lines = try? PostfixConversion(Installation(content: bytes)).lines
+    let lines = try? PostfixConversion(Installation(content: bytes)).configurationLines
     try expect(lines?.allSatisfy { !$0.utf8.contains(0x0a) } == true, "a table broke the conversion")
     let networks = LookupTable(networks: text, name: "table").entries.compactMap { NetworkSet(network: $0.key) }
     for (first, second) in zip(networks, networks.dropFirst()) {

@@ -28,7 +28,7 @@ func fuzzRepair(_ bytes: [UInt8]) throws(Broken) {
     repaired.withUnsafeBytes { strict.feed(chunk: $0, into: &output) }
     strict.finish(into: &output)
     let summary = strict.result
-    guard summary.receivedCount < ContentCollector.maximumReceived else { return }
+    guard summary.receivedCount < ContentCollector.maximumReceivedFields else { return }
     // Parts within more than 32 multiparts keep their defects.
     if summary.refusal != nil, content.map({ $0 | 0x20 }).ranges(of: Array("multipart".utf8)).count > 32 { return }
     try expect(summary.refusal == nil, "the repaired message is rejected: \(summary.refusal?.description ?? "")")
@@ -43,8 +43,8 @@ private func relay(_ accepted: [UInt8]) throws(Broken) {
     HeaderSection.replaceAuthors(inStuffed: &content) { _ in author }
     for var converter in [SevenBitContent(), SevenBitContent(signing: content, isWhole: true)] {
         var digest = MessageDigest(fuzzedKeys)
-        for start in stride(from: 0, to: content.count, by: SevenBitContent.window) {
-            digest.append(converter.append(content[start...].prefix(SevenBitContent.window)))
+        for start in stride(from: 0, to: content.count, by: SevenBitContent.lookaheadSize) {
+            digest.append(converter.append(content[start...].prefix(SevenBitContent.lookaheadSize)))
         }
         digest.append(converter.finish())
         _ = digest.end(behind: [])

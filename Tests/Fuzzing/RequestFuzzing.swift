@@ -56,6 +56,7 @@ private func fuzzRequest(_ path: String, _ type: String, _ body: [UInt8]) throws
         collector.finish(into: &content)
         let refusal = collector.refusal
         try expect(refusal == nil, "its own message is refused: \(refusal?.description ?? "")")
-        try expect(HeaderSection.places(of: Array("bcc".utf8), inStuffed: content).isEmpty, "blind copies are seen")
+        try expect(
+            HeaderSection.fieldRanges(of: Array("bcc".utf8), inStuffed: content).isEmpty, "blind copies are seen")
     }
 }

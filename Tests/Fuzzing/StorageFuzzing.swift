@@ -50,7 +50,7 @@ func fuzzJournal(_ bytes: [UInt8]) throws(Broken) {
         let offset = UInt64(file.count)
         var frame = [UInt8](repeating: 0, count: FrameHeader.size) + body
         frame.withUnsafeMutableBytes {
-            FrameHeader.seal($0, kind: kind & 0x7f, epoch: epoch, journal: journal, offset: offset)
+            FrameHeader.writeHeader($0, kind: kind & 0x7f, epoch: epoch, journal: journal, offset: offset)
         }
         file += frame
     }

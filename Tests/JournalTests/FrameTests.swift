@@ -20,7 +20,8 @@ struct FrameTests {
         let limit = isAccept ? FrameHeader.maximumAcceptBody : FrameHeader.maximumBody
         let count = 2 * limit - Frame.bodyLength(of: record(limit))
         var bytes = try Frame.encode(record(count), epoch: 1, journal: testJournal, offset: 0)
-        #expect(Frame.located(bytes, in: 0..<bytes.count, of: testJournal, at: 0)?.header.bodyLength == limit)
+        #expect(
+            Frame.decodeWithoutContent(bytes, in: 0..<bytes.count, of: testJournal, at: 0)?.header.bodyLength == limit)
         #expect(throws: EncodingTooLong(length: limit + 1, limit: limit)) {
             try Frame.append(record(count + 1), epoch: 1, journal: testJournal, offset: 0, to: &bytes)
         }
@@ -30,7 +31,7 @@ struct FrameTests {
     @Test("an offset that would overflow is malformed")
     func hugeOffset() throws {
         let bytes = try Frame.encode(.position(.max), epoch: 1, journal: testJournal, offset: 0)
-        #expect(Frame.located(bytes, in: 0..<bytes.count, of: testJournal, at: 0) == nil)
+        #expect(Frame.decodeWithoutContent(bytes, in: 0..<bytes.count, of: testJournal, at: 0) == nil)
     }
 
     @Test("a frame of each kind is read back as it was written", arguments: FrameKind.allCases)
@@ -144,7 +145,7 @@ struct FrameTests {
                 default: body.insert(UInt8(truncatingIfNeeded: random.random.next()), at: index)
                 }
             }
-            for content in [ContentReading.kept, .located] {
+            for content in [ContentDecodingMode.kept, .located] {
                 _ = try? Frame.decodeRecord(kind: kind.rawValue, body: body, at: .max, content: content)
             }
             _ = Frame.contentRange(kind: kind.rawValue, body: body)

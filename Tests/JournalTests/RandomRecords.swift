@@ -65,11 +65,11 @@ struct RandomRecords {
                 ? .inline(bytes(500))
                 : .pieces(stream(), many(4) { ContentPiece(offset: $0.number64() >> 2, count: $0.number32()) }),
             size: number64())
-        accept.prefixCount = number64()
+        accept.prependedLength = number64()
         accept.isEightBit = random.chance(0.5)
         accept.isInternationalized = random.chance(0.5)
         accept.isUncertain = random.chance(0.5)
-        accept.repeatedContent = UInt32(truncatingIfNeeded: accept.size)
+        accept.repeatedContentHash = UInt32(truncatingIfNeeded: accept.size)
         accept.fingerprint =
             random.chance(0.5)
             ? Fingerprint(random.chance(0.5) ? .content : .key, high: number64(), low: number64()) : nil
@@ -79,7 +79,7 @@ struct RandomRecords {
         accept.helo = bytes(30)
         accept.user = text()
         accept.tls = text()
-        accept.concerns = random.chance(0.3) ? id() : nil
+        accept.originalMessageID = random.chance(0.3) ? id() : nil
         accept.options = options(of: accept.recipients.count)
         accept.unknownFields = many(3) { UnknownField(tag: 1000 + $0.number64() % 1_000_000, bytes: $0.bytes(20)) }
         return accept

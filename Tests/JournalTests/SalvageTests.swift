@@ -45,7 +45,7 @@ struct SalvageTests {
         var records: [Record] = []
         for number in UInt64(1)...3 {
             guard case .outcome(var kept) = outcome(number, 1, .delivered) else { continue }
-            kept.results[0].isKept = true
+            kept.results[0].isKeptForResend = true
             records += [accept(number), attempt(number, 1), .outcome(kept)]
         }
         records += [.discard(command(1, [0])), .resend(command(2, [0]), upstream: "up")]
@@ -56,7 +56,7 @@ struct SalvageTests {
 
     /// The report after the frames at these indices were damaged.
     private func salvage(
-        _ records: [Record], without lost: [Int] = [], _ harm: Harm = .header, tail: TailReading = .damaged
+        _ records: [Record], without lost: [Int] = [], _ harm: Harm = .header, tail: TailInterpretation = .damaged
     ) throws -> SalvageReport {
         var recorded = RecordedJournal()
         for record in records { recorded.append(record) }

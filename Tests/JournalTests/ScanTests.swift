@@ -14,7 +14,7 @@ struct ScanTests {
                     let scanned = try scan(recorded.bytes + [UInt8](repeating: 0, count: zeros), mode, window: window)
                     #expect(scanned.offsets == recorded.offsets.dropLast())
                     #expect(scanned.result.end == UInt64(recorded.bytes.count) && scanned.result.epoch == 2)
-                    #expect(scanned.result.gaps.isEmpty && !scanned.result.framesAfterDamage)
+                    #expect(scanned.result.damagedRanges.isEmpty && !scanned.result.hasFramesAfterDamage)
                     for (index, frame) in scanned.frames.enumerated() {
                         #expect(frame.record == recorded.located(index) && frame.end == recorded.offsets[index + 1])
                     }
@@ -100,7 +100,7 @@ struct ScanTests {
                 }
                 #expect(scanned.offsets == Array(whole), "cut at \(count)")
                 #expect(scanned.result.end == end)
-                #expect(scanned.result.lastEnd == end)
+                #expect(scanned.result.lastIntactFrameEnd == end)
                 #expect((scanned.result.damage == nil) == (UInt64(lost) == end), "cut at \(count)")
                 if let damage = scanned.result.damage { #expect(damage.at == end) }
             }
@@ -127,14 +127,14 @@ struct ScanTests {
 
             let scanned = try scan(bytes, .resynchronize)
             #expect(scanned.offsets == before + after, "byte \(index)")
-            #expect(scanned.result.end == start && scanned.result.gaps.count == 1)
+            #expect(scanned.result.end == start && scanned.result.damagedRanges.count == 1)
             let isLast = after.isEmpty
             let end = scanned.result.damage?.end ?? 0
             // Which zeros behind the last frame were its own can't be told.
             #expect(scanned.result.damage?.at == start && (isLast ? (start...next).contains(end) : end == next))
-            #expect(scanned.result.framesAfterDamage == !after.isEmpty)
+            #expect(scanned.result.hasFramesAfterDamage == !after.isEmpty)
             let isBody = UInt64(index) >= start + 32
-            #expect(scanned.result.damage?.kinds == (isBody ? [recorded.records[hit].kind] : nil))
+            #expect(scanned.result.damage?.lostFrameKinds == (isBody ? [recorded.records[hit].kind] : nil))
             for frame in scanned.frames {
                 let which = try #require(recorded.offsets.firstIndex(of: frame.offset))
                 #expect(frame.record == recorded.located(which))
@@ -186,7 +186,7 @@ struct ScanTests {
             // The gaps and the frames cover the file once, up to the zeros.
             var position: UInt64 = 0
             let ranges =
-                scanned.frames.map { ($0.offset, $0.end) } + scanned.result.gaps.map { ($0.at, $0.end) }
+                scanned.frames.map { ($0.offset, $0.end) } + scanned.result.damagedRanges.map { ($0.at, $0.end) }
             for range in ranges.sorted(by: { $0.0 < $1.0 }) {
                 #expect(range.0 == position, "seed \(seed)")
                 position = range.1
@@ -246,7 +246,7 @@ struct ScanTests {
             for byte in body { bytes[byte] = 0 }
             let scanned = try scan(bytes, .resynchronize)
             if record.kind == FrameKind.body.rawValue {
-                #expect(scanned.result.gaps.isEmpty && scanned.offsets == recorded.offsets.dropLast())
+                #expect(scanned.result.damagedRanges.isEmpty && scanned.offsets == recorded.offsets.dropLast())
                 #expect(scanned.frames.filter(\.isPunched).map(\.offset) == [recorded.offsets[index]])
                 #expect(scanned.frames[index].record == .body(StreamID(0), []))
             } else {
@@ -267,9 +267,9 @@ struct ScanTests {
         }
         for mode in [AfterDamage.stop, .resynchronize] {
             let scanned = try scan(bytes, mode)
-            #expect(scanned.offsets == [0] && scanned.result.end == 32 && scanned.result.lastEnd == 32)
+            #expect(scanned.offsets == [0] && scanned.result.end == 32 && scanned.result.lastIntactFrameEnd == 32)
             #expect(scanned.result.damage?.reason == .badBody && scanned.result.damage?.at == 32)
-            #expect(scanned.result.damage?.kinds == [16, 16, 16])
+            #expect(scanned.result.damage?.lostFrameKinds == [16, 16, 16])
         }
     }
 

@@ -8,7 +8,7 @@ import Testing
     @Test func mergeFieldsAreFilled() throws {
         var variables = Variables(.braces, "TemplateData")
         variables.set("a", "x")
-        #expect(try variables.filled("\u{600}{{ a }}\u{301}") == "\u{600}x\u{301}")
+        #expect(try variables.substituted("\u{600}{{ a }}\u{301}") == "\u{600}x\u{301}")
     }
 
     @Test func missingRecipientVariableIsRejected() {

@@ -13,11 +13,11 @@ import Testing
         }
         let text = String(decoding: pieces.flatMap(\.self), as: UTF8.self)
         let expected = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
-        var (ends, lines) = (LineEnds(), MessagePart.Lines())
+        var (ends, lines) = (LineEnds(), MessagePart.LineStatistics())
         let normalized = pieces.flatMap { ends.normalized($0) }
         for piece in pieces { lines.add(piece) }
         #expect(normalized == Array(expected.joined(separator: "\r\n").utf8))
-        #expect(lines.addedBytes == normalized.count - text.utf8.count)
-        #expect(lines.longest == expected.map(\.count).max())
+        #expect(lines.bytesAddedByCRLF == normalized.count - text.utf8.count)
+        #expect(lines.longestLineLength == expected.map(\.count).max())
     }
 }

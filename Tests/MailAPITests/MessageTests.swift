@@ -68,7 +68,8 @@ import Testing
     @Test(arguments: ["x", " "]) func whatCantBeFoldedIsRefused(letter: String) {
         let text = "x\(String(repeating: letter, count: 1200))x"
         #expect(
-            refusal(#""text": "x", "headers": {"X-Token": "\#(text)"}"#)?.sentence.contains("without a space") == true)
+            refusal(#""text": "x", "headers": {"X-Token": "\#(text)"}"#)?.textWithField.contains("without a space")
+                == true)
         // A subject's long word is split into encoded words.
         #expect(refusal(#""text": "x", "subject": "\#(text)""#)?.kind == (letter == "x" ? nil : .malformed))
     }

@@ -24,9 +24,9 @@ import Testing
             expected += name.flatMap { values[$0] }.map { Array($0.utf8) } ?? [byte]
             rest = rest.dropFirst(name?.count ?? 1)
         }
-        let filled = try FilledText(
+        let filled = try SubstitutedText(
             MessagePart(text: BodyText(text), "text"), Variables(literal: values.map { ($0.key, $0.value) }, "values"))
-        var (reader, actual) = (FilledText.Reader(filled), [UInt8]())
+        var (reader, actual) = (SubstitutedText.Reader(filled), [UInt8]())
         while let piece = reader.next() { actual += piece }
         #expect(actual == expected && filled.count == expected.count)
     }

@@ -56,8 +56,8 @@ import Testing
     @Test func secondAttemptIsTheSameRequest() throws {
         let first = try Sample("ses-v2-retry-1.boto3.http").request
         let second = try Sample("ses-v2-retry-2.boto3.http").request
-        #expect(try first.repeatKey(.none) == "invocation bc0a4bb6-2798-4e63-92d0-5003e1364981")
-        #expect(try first.repeatKey(.none) == second.repeatKey(.none))
+        #expect(try first.idempotencyKey(.none) == "invocation bc0a4bb6-2798-4e63-92d0-5003e1364981")
+        #expect(try first.idempotencyKey(.none) == second.idempotencyKey(.none))
         #expect(try first.mail().digest() == second.mail().digest())
         // The same fields of another client, in another form.
         #expect(

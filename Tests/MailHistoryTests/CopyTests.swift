@@ -78,9 +78,9 @@ struct CopyTests {
         try source.read()
         _ = try target.history.erase("ann@example.net", at: source.start)
         try copy(from: source, to: target)
-        #expect(try target.find().map(\.local) == ["cat", "bob"])
+        #expect(try target.find().map(\.localPart) == ["cat", "bob"])
         let cause = try #require(try target.report(.cause).causes["bad-recipient"])
-        #expect(cause.bounced == 1 && cause.example.isEmpty)
+        #expect(cause.bounced == 1 && cause.exampleReply.isEmpty)
     }
 
     @Test("an erasure from another node spares later mail")
@@ -125,12 +125,12 @@ struct CopyTests {
             let inventories = zip(names, states).map { name, state in
                 CopyPlan.Inventory(
                     node: name, segments: state == 3 ? ["j": whole] : state == 1 ? ["j": gap] : [:],
-                    reading: state == 2 ? ["j": 4] : state == 1 ? ["j": 9] : [:])
+                    framesReadByJournal: state == 2 ? ["j": 4] : state == 1 ? ["j": 9] : [:])
             }
             var fetching = 0
             for (name, state) in zip(names, states) {
                 let plan = CopyPlan(day: code, me: name, inventories: inventories.shuffled(), copies: 3)
-                guard let source = plan.wanted.keys.first else { continue }
+                guard let source = plan.journalsToCopyBySource.keys.first else { continue }
                 #expect(state < 2 && inventories.contains { $0.node == source && $0.segments["j"] == whole })
                 fetching += 1
             }
@@ -141,10 +141,10 @@ struct CopyTests {
     @Test("a report with many counters is split into adjacent periods")
     func split() {
         var query = ReportQuery(since: MailHistory.start(of: 10) + .hours(1), until: MailHistory.start(of: 15))
-        for day in 8...16 { for journal in 0..<2 { query.counters["\(day).\(journal)"] = "a" } }
+        for day in 8...16 { for journal in 0..<2 { query.countingNodeBySegment["\(day).\(journal)"] = "a" } }
         let parts = query.split(maximumCounters: 4)
         #expect(parts.map(\.since) == [query.since, MailHistory.start(of: 12), MailHistory.start(of: 14)])
         #expect(parts.map(\.until) == [MailHistory.start(of: 12), MailHistory.start(of: 14), query.until])
-        #expect(parts.map { $0.counters.keys.sorted().first } == ["10.0", "12.0", "14.0"])
+        #expect(parts.map { $0.countingNodeBySegment.keys.sorted().first } == ["10.0", "12.0", "14.0"])
     }
 }

@@ -40,7 +40,7 @@ struct ErasureTests {
             INSERT INTO erasures VALUES ('\(hash)', \(bench.start.milliseconds), 0);
             """)
         let erasures = try reopened(bench, cluster: "c")
-        #expect(erasures.covers(ann, at: bench.start) && erasures.unswept.count == 1)
+        #expect(erasures.covers(ann, at: bench.start) && erasures.unsweptEntries.count == 1)
     }
 
     @Test("progress survives a restart, and a sweep does not count for a later erasure of the same address")
@@ -55,7 +55,7 @@ struct ErasureTests {
         #expect(try reopened(bench).progress(of: early.id) == .pending)
         #expect(erasures.progress(of: late.id) == .unknown)
         try erasures.add([late])
-        try erasures.finish()
+        try erasures.markPendingApplied()
         try erasures.markSwept([early])
         #expect(try reopened(bench).progress(of: late.id) == .unswept)
         try erasures.markSwept([late])
@@ -67,9 +67,9 @@ struct ErasureTests {
         let bench = try Bench()
         _ = try bench.history.erase(ann, at: bench.start)
         for text in ["<Ann@example.net>: unknown", "user=\(ann)", "https://example.com/?to=\(ann)&x=1", "to \(ann)."] {
-            #expect(bench.history.erasures.isQuoted(in: text, at: bench.start), "\(text)")
+            #expect(bench.history.erasures.hasErasedAddress(in: text, at: bench.start), "\(text)")
         }
-        #expect(!bench.history.erasures.isQuoted(in: "jo\(ann)", at: bench.start))
+        #expect(!bench.history.erasures.hasErasedAddress(in: "jo\(ann)", at: bench.start))
     }
 
     @Test("redacted frames lack the person, and rebuild the same history even without the erasure")
@@ -104,7 +104,7 @@ struct ErasureTests {
         var (whole, gapped) = (HistoryWriter.Position(), HistoryWriter.Position())
         for frame in bench.frames { _ = whole.advance(to: frame) }
         for frame in bench.frames.dropFirst(2) { _ = gapped.advance(to: frame) }
-        #expect(gapped.frames == whole.frames)
+        #expect(gapped.lastFrameNumber == whole.lastFrameNumber)
     }
 
     @Test("a directory that cannot be read is an error, not an empty history")

@@ -32,7 +32,9 @@ final class Bench {
     func add(_ record: Record) {
         var bytes: [UInt8] = []
         #expect(throws: Never.self) { try Frame.append(record, epoch: 1, journal: journal, offset: offset, to: &bytes) }
-        if let frame = Frame.located(bytes, in: 0..<bytes.count, of: journal, at: offset) { frames.append(frame) }
+        if let frame = Frame.decodeWithoutContent(bytes, in: 0..<bytes.count, of: journal, at: offset) {
+            frames.append(frame)
+        }
         offset += UInt64(bytes.count)
     }
 
@@ -65,7 +67,7 @@ final class Bench {
     func read(from first: Int = 1, subject: String = "") throws {
         let writer = try HistoryWriter(history, classifier: .standard)
         for (index, frame) in frames.enumerated() where index + 1 >= first {
-            try writer.read(frame, UInt64(index + 1), of: journal, nodes: ["a", "b", "c"]) { _ in subject }
+            try writer.applyFrame(frame, UInt64(index + 1), of: journal, nodes: ["a", "b", "c"]) { _ in subject }
         }
         try writer.commit([:])
     }
@@ -132,7 +134,7 @@ struct HistoryTests {
         #expect(try found { $0.subject = "order 12" } == [3, 2, 1, 1])
         #expect(try found { $0.subject = "\" OR *" } == [3, 2, 1, 1])
         #expect(try found { $0.messageID = "\(bench.id(2))@example.com" } == [2])
-        #expect(try found { $0.laterThan = .seconds(1) } == [2, 1, 1])
+        #expect(try found { $0.minimumDelay = .seconds(1) } == [2, 1, 1])
         #expect(try found { $0.since = bench.start + .hours(1) } == [3])
         #expect(try found { $0.until = bench.start + .hours(1) } == [2, 1, 1])
         #expect(try found { $0.limit = 1 } == [3])
@@ -165,7 +167,7 @@ struct HistoryTests {
                 outcome.results[0].recipient = 1
                 frame.record = .outcome(outcome)
             }
-            try writer.read(frame, UInt64(number + 1), of: other, nodes: ["a"]) { _ in "" }
+            try writer.applyFrame(frame, UInt64(number + 1), of: other, nodes: ["a"]) { _ in "" }
             try writer.commit([:])
         }
         let sums = try bench.report(.provider).groups
@@ -187,7 +189,7 @@ struct HistoryTests {
         #expect(try positions(whole)[key]?.frames == 5 && positions(short)[key]?.frames == 2)
         var query = ReportQuery(since: whole.start + .days(-1), until: whole.start + .days(3))
         query.nodes = ["a", "b"]
-        query.counters = [key: "b"]
+        query.countingNodeBySegment = [key: "b"]
         let a = try MailHistory(directory: short.path, node: "a").report(query)
         let b = try MailHistory(directory: whole.path, node: "b").report(query)
         #expect(a.groups.isEmpty)
@@ -215,7 +217,7 @@ struct HistoryTests {
             #expect(sums.accepted == 3 && sums.delivered == 1 && sums.bounced == 1 && sums.deferred == 1, "\(by)")
         }
         let causes = try bench.report(.cause).causes
-        #expect(causes["bad-recipient"]?.example == "550 5.1.1 no such user ann@example.net")
+        #expect(causes["bad-recipient"]?.exampleReply == "550 5.1.1 no such user ann@example.net")
         #expect(causes["greylisted"]?.deferred == 1)
     }
 
@@ -227,7 +229,7 @@ struct HistoryTests {
         try bench.history.scrub(RowKey.day(of: bench.start))
         #expect(try bench.find().map(\.address) == ["bob@gmail.com"])
         #expect(try bench.find { $0.subject = "words" }.count == 1)
-        #expect(try bench.report(.cause).causes["bad-recipient"]?.example == "")
+        #expect(try bench.report(.cause).causes["bad-recipient"]?.exampleReply == "")
         for name in try FileManager.default.contentsOfDirectory(atPath: bench.path) where name.hasSuffix(".db") {
             let bytes = try Data(contentsOf: URL(filePath: "\(bench.path)/\(name)"))
             #expect(bytes.range(of: Data("ann@example.net".utf8)) == nil, "\(name)")
@@ -235,7 +237,8 @@ struct HistoryTests {
     }
 
     private func bound(
-        _ bench: Bench, _ limits: MailHistory.Limits = .init(), after days: Int64, pressure: () -> MailHistory.Pressure
+        _ bench: Bench, _ limits: MailHistory.Limits = .init(), after days: Int64,
+        pressure: () -> MailHistory.DiskPressure
     ) throws -> [MailHistory.DropReason] {
         var reasons: [MailHistory.DropReason] = []
         try bench.history.enforceLimits(
@@ -267,7 +270,7 @@ struct HistoryTests {
             bench.end(bench.id(3, after: .days(day)), 0, .delivered)
         }
         try bench.read()
-        func left() throws -> [String] { try bench.find().map(\.local) }
+        func left() throws -> [String] { try bench.find().map(\.localPart) }
         #expect(try bound(bench, after: 2) { (try? left().contains("ann")) == true ? .tight : .none } == [.disk])
         #expect(try left() == ["day2", "day1", "bob"])
         #expect(try bound(bench, after: 2) { .tight } == [.disk])
@@ -320,7 +323,8 @@ struct HistoryTests {
         #expect(rows.map(\.id.ulid.low).sorted() == numbers)
         for row in rows {
             let number = row.id.ulid.low
-            #expect(row.sender == "from\(number)@example.com" && row.local == "to\(number)" && row.state == .delivered)
+            #expect(
+                row.sender == "from\(number)@example.com" && row.localPart == "to\(number)" && row.state == .delivered)
         }
     }
 

@@ -9,7 +9,7 @@ import Testing
 @Suite("notes in the history", .timeLimited)
 struct NoteTests {
     /// Ann's mail bounces late. Bob's is blocked at `ses`, resent, confirmed and clicked.
-    private func bench() throws -> (Bench, [MailNote.Addressed]) {
+    private func bench() throws -> (Bench, [MailNote.WithSubject]) {
         let bench = try Bench()
         let (id, time) = (bench.id(1), bench.start + .seconds(5))
         bench.accept(id, to: ["Ann@example.net", "bob@example.net"])
@@ -19,7 +19,7 @@ struct NoteTests {
         bench.add(
             .outcome(
                 OutcomeRecord(message: id, attempt: 2, time: time, upstream: "other", remote: "", results: results)))
-        func note(_ name: String, _ kind: MailNote.Kind, _ upstream: String, _ text: String) -> MailNote.Addressed {
+        func note(_ name: String, _ kind: MailNote.Kind, _ upstream: String, _ text: String) -> MailNote.WithSubject {
             var note = MailNote(kind, at: time + .seconds(1))
             (note.upstream, note.text) = (upstream, text)
             return (MailNote.Subject(id, name + "@example.net"), note)
@@ -51,21 +51,21 @@ struct NoteTests {
         var random = SeededRandom(seed: seed)
         let (bench, notes) = try bench()
         var frames = Array(bench.frames.enumerated())[...]
-        let steps: [MailNote.Addressed?] = notes + notes + frames.map { _ in nil }
+        let steps: [MailNote.WithSubject?] = notes + notes + frames.map { _ in nil }
         let writer = try HistoryWriter(bench.history, classifier: .standard)
         for step in steps.shuffled(using: &random) {
             if let step {
                 try writer.store([step])
             } else if let (index, frame) = frames.popFirst() {
-                try writer.read(frame, UInt64(index + 1), of: bench.journal, nodes: ["a"]) { _ in "" }
+                try writer.applyFrame(frame, UInt64(index + 1), of: bench.journal, nodes: ["a"]) { _ in "" }
             }
         }
         try writer.commit([:])
         for by in [ReportQuery.Grouping.provider, .domain] { try expectTotals(bench, by: by) }
         let first = try #require(try bench.report(.upstream).groups["ses"])
         #expect([first.delivered, first.bounced, first.noteCounts[.resent]] == [0, 1, 1])
-        #expect(try bench.find { $0.state = .bounced }.map(\.local) == ["ann"])
-        #expect(try bench.find { $0.state = .delivered }.map(\.local) == ["bob"])
+        #expect(try bench.find { $0.state = .bounced }.map(\.localPart) == ["ann"])
+        #expect(try bench.find { $0.state = .delivered }.map(\.localPart) == ["bob"])
     }
 
     @Test("a resent recipient is waiting again")
@@ -73,8 +73,8 @@ struct NoteTests {
         let (bench, _) = try bench()
         bench.cut(to: 4)
         try bench.read()
-        #expect(try bench.find { $0.state = .waiting }.map(\.local) == ["bob"])
-        #expect(try bench.report(.provider).groups["other"]?.finished == 1)
+        #expect(try bench.find { $0.state = .waiting }.map(\.localPart) == ["bob"])
+        #expect(try bench.report(.provider).groups["other"]?.finishedCount == 1)
     }
 
     @Test("totals survive trimming, expiry and copying, and count nothing twice")
@@ -108,11 +108,12 @@ struct NoteTests {
                 CopyPlan.Inventory(
                     node: $0, segments: ["j": .init(frames: 1, nodes: "a b", events: 1, hasRows: true, notes: $1)])
             }
-            return CopyPlan(day: 1, me: "b", inventories: inventories, copies: 2, earlierNotes: earlier?.notes ?? [:])
+            return CopyPlan(
+                day: 1, me: "b", inventories: inventories, copies: 2, earlierNotes: earlier?.highestNoteCounts ?? [:])
         }
         let first = plan([5, 4])
-        #expect(first.wanted.isEmpty && !first.isSettled)
-        #expect(plan([9, 8], after: first).wanted.isEmpty)
-        #expect(plan([5, 4], after: first).wanted == ["a": ["j"]])
+        #expect(first.journalsToCopyBySource.isEmpty && !first.isFullyReplicated)
+        #expect(plan([9, 8], after: first).journalsToCopyBySource.isEmpty)
+        #expect(plan([5, 4], after: first).journalsToCopyBySource == ["a": ["j"]])
     }
 }

@@ -221,7 +221,7 @@ final class NodeProbe {
     func message(_ id: MessageID) -> MessageStatus? { node.message(id, at: now) }
     func list(_ filter: QueueFilter) -> [MessageID] { node.list(filter, limit: 100, at: now).messages.map(\.id) }
     var status: NodeStatus { node.status(at: now) }
-    var admission: Reply? { node.admission(at: now) }
+    var admission: Reply? { node.admissionRefusal(at: now) }
 
     // MARK: Upstreams
 
@@ -254,7 +254,8 @@ final class NodeProbe {
     var wantedDomains: [String] { unanswered.compactMap { domains[$0.id]?.domain } }
 
     @discardableResult
-    func connect(for domain: String, _ capabilities: Capabilities = everything, proof: HostProof = .nothing) throws
+    func connect(for domain: String, _ capabilities: Capabilities = everything, proof: HostTLSVerification = .nothing)
+        throws
         -> ConnectionID
     {
         let id = try takeWanted(for: domain)
@@ -362,7 +363,7 @@ final class NodeProbe {
                     frame: frame)
             }
             let result = try read { next.node.recover(frame: $0, of: journal) }
-            let repair = try next.node.recovered(journal: journal, scan: result) { _ = try read($0) }
+            let repair = try next.node.finishRecovery(journal: journal, scan: result) { _ = try read($0) }
             if case .cut(let end, _) = repair {
                 next.files[journal] = Array(bytes.prefix(Int(end)))
             }
@@ -449,7 +450,7 @@ final class NodeProbe {
             synced[journal] = synced[journal] ?? 0
             ends[journal, default: [:]][mark] = offset + UInt64(bytes.count)
             diskEvents.append(.cluster(.stored(journal, through: mark)))
-        case .cut(let journal, let end, let mark):
+        case .truncate(let journal, let end, let mark):
             files[journal] = Array((files[journal] ?? []).prefix(Int(end)))
             diskEvents.append(.cluster(.stored(journal, through: mark)))
         case .writeTombstone(let tombstone, let mark):
@@ -482,14 +483,14 @@ final class NodeProbe {
         case .compact(let journal, let checkpoint, _):
             diskEvents.append(.compacted(journal, upTo: checkpoint.upperBound, failure: isFull ? "no room" : nil))
         case .writeWithGaps: Issue.record("no other node sends gaps here")
-        case .forgetTombstone, .damaged, .whole: break
+        case .forgetTombstone, .markDamaged, .clearDamagedMark: break
         }
     }
 
     func bytes(of content: ContentReference, limit: Int = .max) -> [UInt8] {
         let file = files[content.journal] ?? []
         var bytes: [UInt8] = []
-        for run in content.runs where bytes.count < limit {
+        for run in content.byteRanges where bytes.count < limit {
             bytes += file[Int(run.offset)..<Int(run.offset) + Int(run.count)].prefix(limit - bytes.count)
         }
         return bytes
@@ -544,7 +545,7 @@ extension UpstreamResult {
     static func deferred(_ code: Int, _ stage: Stage = .rcpt) -> UpstreamResult {
         UpstreamResult(.deferred(Reply(code, 4, 2, 0, "later")), at: stage)
     }
-    static func notSent(_ reason: NotSent, _ stage: Stage = .mail) -> UpstreamResult {
+    static func notSent(_ reason: NotSentReason, _ stage: Stage = .mail) -> UpstreamResult {
         UpstreamResult(.notSent(reason, nil), at: stage)
     }
 }
@@ -575,9 +576,9 @@ struct Draft {
 
     var submission: Submission {
         Submission(
-            id: id, envelope: envelope, prefix: prefix, content: content, size: size, hasEightBit: hasEightBit,
+            id: id, envelope: envelope, addedHeaders: prefix, content: content, size: size, hasEightBit: hasEightBit,
             messageIDField: messageIDField,
             headerFields: headerFields, fingerprint: fingerprint, clientAddress: clientAddress, user: user,
-            author: author, hold: hold)
+            fromAddressHash: author, hold: hold)
     }
 }

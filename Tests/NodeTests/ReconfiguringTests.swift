@@ -168,7 +168,7 @@ struct ReconfiguringTests {
         func canTake(_ upstreams: [Upstream], _ routes: [Route] = []) -> Bool {
             var new = probe.configuration
             (new.upstreams, new.routes) = (upstreams, routes)
-            return probe.node.canTake(new)
+            return probe.node.canApplyWithoutRestart(new)
         }
         let all = (0..<64).map { Upstream(name: "up\($0)", addresses: []) }
         let routes = (0..<65).map { number in

@@ -42,7 +42,8 @@ struct LargeTableTests {
     func networks() throws {
         let table = (0..<8192).map { "10.\($0 >> 8).\($0 & 255).0/26\tREJECT" }
         let settings = "smtpd_client_restrictions = check_client_access cidr:/table"
-        let lines = try PostfixConversion(Installation(settings: settings, table: table)).lines.map(\.trimmed)
+        let lines = try PostfixConversion(Installation(settings: settings, table: table)).configurationLines.map(
+            \.trimmed)
         let networks = lines.filter { $0.hasPrefix("\"10.") }
         #expect(networks.count == 2 * 8192 + 3)
         #expect(networks.prefix(3) == [#""10.0.0.64/26","#, #""10.0.0.128/25","#, #""10.0.1.64/26","#])
@@ -52,7 +53,9 @@ struct LargeTableTests {
     func routes() throws {
         let table = (0..<12_000).map { "d\($0).example\tsmtp:[hop\($0 / 2).example]:25" }
         let installation = Installation(settings: "transport_maps = texthash:/table", table: table)
-        let routes = try PostfixConversion(installation).lines.map(\.trimmed).filter { $0.hasPrefix("{ recipientD") }
+        let routes = try PostfixConversion(installation).configurationLines.map(\.trimmed).filter {
+            $0.hasPrefix("{ recipientD")
+        }
         #expect(routes.count == 6000)
         #expect(routes.contains(#"{ recipientDomain: ["d10.example", "d11.example"], upstreams: ["hop5.example"] },"#))
     }

@@ -61,7 +61,7 @@ struct ByteCodingTests {
             }
             let id = ULID(high: random.next(), low: random.next())
             var writer = ByteWriter(reserving: 10)
-            writer.writeVariable(number)
+            writer.writeVarint(number)
             writer.write(UInt16(truncatingIfNeeded: number))
             writer.write(Int64(bitPattern: number))
             writer.write(Int32(truncatingIfNeeded: number))
@@ -70,14 +70,14 @@ struct ByteCodingTests {
             writer.writeString("пошта")
             writer.writeField(3, bytes)
             var reader = ByteReader([9] + writer.bytes + [9], in: 1..<writer.bytes.count + 1)
-            #expect(try reader.readVariable() == number)
+            #expect(try reader.readVarint() == number)
             #expect(try reader.read(UInt16.self) == UInt16(truncatingIfNeeded: number))
             #expect(try reader.read(Int64.self) == Int64(bitPattern: number))
             #expect(try reader.read(Int32.self) == Int32(truncatingIfNeeded: number))
             #expect(try reader.readULID() == id)
             #expect(try reader.readBytes() == bytes)
             #expect(try reader.readText() == "пошта")
-            #expect(try reader.readVariable() == 3)
+            #expect(try reader.readVarint() == 3)
             #expect(try reader.readBytes() == bytes)
             #expect(reader.isAtEnd && reader.remaining == 0)
         }
@@ -87,7 +87,7 @@ struct ByteCodingTests {
     func layout() {
         var writer = ByteWriter()
         writer.write(UInt32(0x0102_0304))
-        for number in [0, 127, 128, 16_383, 16_384, UInt64.max] { writer.writeVariable(number) }
+        for number in [0, 127, 128, 16_383, 16_384, UInt64.max] { writer.writeVarint(number) }
         #expect(
             writer.bytes == [4, 3, 2, 1, 0, 127, 128, 1, 255, 127, 128, 128, 1] + [UInt8](repeating: 255, count: 9) + [
                 1
@@ -102,7 +102,7 @@ struct ByteCodingTests {
         ] as [[UInt8]])
     func malformed(bytes: [UInt8]) {
         var reader = ByteReader(bytes)
-        #expect(throws: MalformedBytes.self) { try reader.readVariable() }
+        #expect(throws: MalformedBytes.self) { try reader.readVarint() }
         var string = ByteReader(bytes)
         #expect(throws: MalformedBytes.self) { try string.readStringRange() }
         var beyond = ByteReader([5, 1, 2, 3, 4])
@@ -122,7 +122,7 @@ struct ByteCodingTests {
             for _ in 0..<10 {
                 do {
                     switch Int.random(in: 0..<7, using: &random) {
-                    case 0: _ = try reader.readVariable()
+                    case 0: _ = try reader.readVarint()
                     case 1: _ = try reader.readULID()
                     case 2: _ = try reader.readBytes()
                     case 3: _ = try reader.readText()

@@ -36,8 +36,8 @@ struct IPAddressTests {
     @Test("an IPv4 address has an IPv6 form, and that one an IPv4 form (RFC 4291 §2.5.5.2)")
     func forms() throws {
         let four = try #require(IPAddress(withoutInterface: "192.0.2.1"))
-        #expect(four.otherForm?.description == "::ffff:192.0.2.1")
-        #expect(four.otherForm?.otherForm == four)
-        #expect(IPAddress(withoutInterface: "2001:db8::1")?.otherForm == nil)
+        #expect(four.ipv4MappedCounterpart?.description == "::ffff:192.0.2.1")
+        #expect(four.ipv4MappedCounterpart?.ipv4MappedCounterpart == four)
+        #expect(IPAddress(withoutInterface: "2001:db8::1")?.ipv4MappedCounterpart == nil)
     }
 }

@@ -12,6 +12,6 @@ struct JSONSizeTests {
         ])
     func counts(json: String, values: Int, depth: Int) {
         let size = JSONSize(of: Array(json.utf8))
-        #expect(size.values == values && size.depth == depth)
+        #expect(size.valueCount == values && size.depth == depth)
     }
 }

@@ -26,7 +26,7 @@ struct TimeTests {
         let time = WallTime(milliseconds: milliseconds)
         #expect(time.rfc3339 == rfc3339)
         #expect(time.rfc5322 == rfc5322)
-        #expect(time.clock == rfc3339.dropFirst(11).dropLast())
+        #expect(time.timeOfDayText == rfc3339.dropFirst(11).dropLast())
     }
 
     @Test("each day of four centuries follows the one before it")

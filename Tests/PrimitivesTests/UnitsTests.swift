@@ -41,8 +41,8 @@ struct UnitsTests {
             ("-1/s", nil, .messages), ("50", nil, .messages), ("50/", nil, .messages), ("/s", nil, .messages),
             ("50/s/s", nil, .messages), ("50/w", nil, .messages), ("50 mails/s", nil, .messages),
             ("10,000/d", nil, .messages), ("86400 messages/24h", 1, .messages), ("50/12h", nil, .messages),
-        ] as [(String, Double?, Rate.Counted)])
-    func rates(text: String, perSecond: Double?, counted: Rate.Counted) {
+        ] as [(String, Double?, Rate.CountedUnit)])
+    func rates(text: String, perSecond: Double?, counted: Rate.CountedUnit) {
         let rate = Rate(text: text)
         #expect(rate?.perSecond == perSecond)
         if perSecond != nil { #expect(rate?.counted == counted) }

@@ -56,7 +56,7 @@ extension NodeRunner.Options {
     static var test: NodeRunner.Options {
         var options = NodeRunner.Options()
         options.logDescriptor = open("/dev/null", O_WRONLY | O_CLOEXEC)
-        options.zeroedAhead = ByteCount.mebibytes(1)
+        options.zeroFillChunkSize = ByteCount.mebibytes(1)
         return options
     }
 }

@@ -87,7 +87,9 @@ struct RelayTLSTests {
         configuration.upstreams[0].caFile = files.certificate
         configuration.upstreams[0].certificateFile = files.certificate
         configuration.upstreams[0].privateKeyFile = files.key
-        configuration.upstreams[0].publicKeyPins = [try #require(TLSCertificate(file: files.certificate)).publicKey]
+        configuration.upstreams[0].publicKeyPins = [
+            try #require(TLSCertificate(file: files.certificate)).publicKeyDigest
+        ]
         configuration.show(files, mode == .implicit ? .implicit : .optional)
         let first = try NodeRunner(configuration, options: .test)
         let address = try await first.untilReady()
@@ -291,12 +293,12 @@ struct RelayTLSTests {
     @Test("handshakes have a bound, must hurry well before it, and are refused at it")
     func handshakes() {
         var handshakes = Handshakes()
-        for number in 1...Handshakes.maximum {
-            let timeout = number > Handshakes.maximum / 2 ? Handshakes.shortTimeout : Handshakes.timeout
+        for number in 1...Handshakes.maximumConcurrent {
+            let timeout = number > Handshakes.maximumConcurrent / 2 ? Handshakes.shortTimeout : Handshakes.timeout
             #expect(handshakes.begin() == timeout)
         }
-        #expect(handshakes.begin() == nil && handshakes.refused == 1)
+        #expect(handshakes.begin() == nil && handshakes.refusedCount == 1)
         handshakes.end(isDone: false)
-        #expect(handshakes.begin() == Handshakes.shortTimeout && handshakes.failed == 1)
+        #expect(handshakes.begin() == Handshakes.shortTimeout && handshakes.failedCount == 1)
     }
 }

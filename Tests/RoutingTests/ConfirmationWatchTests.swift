@@ -25,13 +25,13 @@ struct ConfirmationWatchTests {
             for _ in 0..<seconds {
                 second += 1
                 let domain = domains.lowerBound + UInt64(second % domains.count)
-                if sends { sender.accepted(MailKey(sender: 1, domain: domain, provider: .other), at: now) }
+                if sends { sender.recordAccepted(MailKey(sender: 1, domain: domain, provider: .other), at: now) }
                 if sends, let delay = delay(second) { due.append((second + delay, now.wall, domain)) }
                 for report in due where report.at == second {
-                    receiver.reported(domain: report.domain, sent: report.sent, isConfirmation: true, at: now)
+                    receiver.recordReport(domain: report.domain, sent: report.sent, isConfirmation: true, at: now)
                 }
-                sender.absorb(receiver.published, from: "b", at: now)
-                receiver.absorb(sender.published, from: "a", at: now)
+                sender.absorb(receiver.encodedCounts, from: "b", at: now)
+                receiver.absorb(sender.encodedCounts, from: "a", at: now)
                 guard let state = receiver.review(at: now) ?? sender.review(at: now) else { continue }
                 sender.adopt(state.encoded, at: now.instant)
                 receiver.adopt(state.encoded, at: now.instant)
@@ -44,7 +44,7 @@ struct ConfirmationWatchTests {
     func silence() {
         var nodes = Nodes()
         nodes.run(120) { $0 < 30 && $0 % 5 == 0 ? 120 : 2 }
-        #expect(!nodes.recordSilence && nodes.sender.state.usual == .seconds(2))
+        #expect(!nodes.recordSilence && nodes.sender.state.usualReportDelay == .seconds(2))
         let first = nodes.now.wall + .seconds(1)
         nodes.run(30) { _ in nil }
         #expect(nodes.sender.state.isSilent && nodes.sender.state.silence?.contains(first) == true)
@@ -83,8 +83,8 @@ struct ConfirmationWatchTests {
         for sender: UInt64 in [2, 1] {
             nodes.second += 1
             let now = nodes.now
-            nodes.sender.accepted(MailKey(sender: sender, domain: 1, provider: .other), at: now)
-            nodes.sender.reported(domain: 1, sent: now.wall, isConfirmation: true, at: now)
+            nodes.sender.recordAccepted(MailKey(sender: sender, domain: 1, provider: .other), at: now)
+            nodes.sender.recordReport(domain: 1, sent: now.wall, isConfirmation: true, at: now)
             #expect((nodes.sender.review(at: now) ?? nodes.sender.state).isSilent == (sender == 2))
         }
     }
@@ -103,7 +103,7 @@ struct ConfirmationWatchTests {
             nodes.run(300) { _ in delay }
             nodes.run(1000, sends: false) { _ in nil }
         }
-        #expect(!nodes.recordSilence && nodes.sender.state.usual != nil)
+        #expect(!nodes.recordSilence && nodes.sender.state.usualReportDelay != nil)
     }
 
     @Test("an upstream that confirms only some mail is never silent")

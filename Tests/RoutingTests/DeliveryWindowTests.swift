@@ -27,7 +27,7 @@ struct DeliveryWindowTests {
         ] as [(String, String?)])
     func office(_ now: String, _ opening: String?) {
         let window = DeliveryWindow(opens: 480, closes: 1200, days: [1, 2, 3, 4, 5], offsets: Self.offsets)
-        #expect(window.opening(after: Self.time(now)) == opening.map(Self.time))
+        #expect(window.nextOpening(after: Self.time(now)) == opening.map(Self.time))
     }
 
     @Test(
@@ -42,9 +42,11 @@ struct DeliveryWindowTests {
             DeliveryWindow.Offset(from: change, seconds: 60 * (zone.standard + zone.shift)),
         ]
         let window = DeliveryWindow(opens: hours.opens, closes: hours.closes, days: [0], offsets: offsets)
-        for minutes in [-3000, -60, -1] { #expect(window.opening(after: change + .seconds(60 * minutes)) == change) }
-        for minutes in [0, 9] { #expect(window.opening(after: change + .seconds(60 * minutes)) == nil) }
-        #expect(try #require(window.opening(after: change + .hours(3))) > change + .days(6))
+        for minutes in [-3000, -60, -1] {
+            #expect(window.nextOpening(after: change + .seconds(60 * minutes)) == change)
+        }
+        for minutes in [0, 9] { #expect(window.nextOpening(after: change + .seconds(60 * minutes)) == nil) }
+        #expect(try #require(window.nextOpening(after: change + .hours(3))) > change + .days(6))
     }
 
     @Test("a window in the repeated hour opens both times")
@@ -55,7 +57,7 @@ struct DeliveryWindowTests {
             ("2027-10-31T00:30", "2027-10-31T01:10"),
             ("2027-10-31T01:29", nil), ("2027-10-31T01:30", "2027-11-01T01:10"),
         ]
-        for (now, opening) in cases { #expect(window.opening(after: Self.time(now)) == opening.map(Self.time)) }
+        for (now, opening) in cases { #expect(window.nextOpening(after: Self.time(now)) == opening.map(Self.time)) }
     }
 
     @Test("one that ends before it begins goes on past midnight")
@@ -66,7 +68,7 @@ struct DeliveryWindowTests {
             ("2027-01-10T02:00", "2027-01-16T22:00"), ("2027-01-09T01:00", "2027-01-09T22:00"),
         ]
         for (now, opening) in cases {
-            #expect(window.opening(after: Self.time(now)) == opening.map(Self.time), "\(now)")
+            #expect(window.nextOpening(after: Self.time(now)) == opening.map(Self.time), "\(now)")
         }
     }
 }

@@ -132,13 +132,14 @@ struct FailoverPolicyTests {
 
     @Test("mail bounces only when no upstream is left that could accept it")
     func decisions() {
-        let table: [(Failure.Cause, FailoverPolicy.Remaining, wereAllPermanent: Bool, FailoverPolicy.Decision)] = [
-            (.unknown, .usable, true, .failOver), (.spam, .usable, true, .secondOpinion),
-            (.unknown, .unavailable, true, .retryLater),
-            (.unknown, .disabled, true, .bounce), (.block, .disabled, true, .retryLater),
-            (.block, .nothing, true, .bounce),
-            (.unknown, .nothing, false, .retryLater),
-        ]
+        let table:
+            [(Failure.Cause, FailoverPolicy.RemainingUpstreams, wereAllPermanent: Bool, FailoverPolicy.Decision)] = [
+                (.unknown, .usable, true, .failOver), (.spam, .usable, true, .secondOpinion),
+                (.unknown, .unavailable, true, .retryLater),
+                (.unknown, .disabled, true, .bounce), (.block, .disabled, true, .retryLater),
+                (.block, .nothing, true, .bounce),
+                (.unknown, .nothing, false, .retryLater),
+            ]
         for (cause, remaining, wereAllPermanent, decision) in table {
             let failure = Failure(upstream: 0, reply: Reply(550, 5, 7, 1, "No"), stage: .finalDot, cause: cause)
             #expect(

@@ -205,7 +205,7 @@ struct ReputationCluster {
                 publishedBytes += value.count
                 #expect(value.count <= 8192)
             }
-            for event in nodes[node].reputation.events() { events.append((now, node, event)) }
+            for event in nodes[node].reputation.takeEvents() { events.append((now, node, event)) }
         }
         for from in nodes.indices where nodes[from].isAlive {
             for to in nodes.indices where to != from && nodes[to].isAlive && !random.chance(loss) {

@@ -98,11 +98,11 @@ struct ReputationTests {
         let trust = reputation.trust(upstream: 0, provider: google, at: at)
         #expect(trust.state == .blocked && trust.trust == 0 && trust.lastReply == "554 listed")
         #expect(trust.nextProbe.map { $0 > at + .seconds(55) && $0 <= at + .seconds(61) } == true)
-        #expect(reputation.lowest(upstream: 0, at: at)?.provider == google)
-        #expect(reputation.lowest(upstream: 0, at: at)?.trust == 0)
-        let events = reputation.events()
+        #expect(reputation.lowestTrust(upstream: 0, at: at)?.provider == google)
+        #expect(reputation.lowestTrust(upstream: 0, at: at)?.trust == 0)
+        let events = reputation.takeEvents()
         #expect(events == [ReputationEvent(upstream: 0, provider: google, change: .blocked(reply: "554 listed"))])
-        let again = reputation.events()
+        let again = reputation.takeEvents()
         #expect(again.isEmpty)
     }
 
@@ -129,7 +129,7 @@ struct ReputationTests {
     func returning() {
         var reputation = Reputation(upstreams: ["u0"])
         record(&reputation, .refused, 50, at: start)
-        _ = reputation.events()
+        _ = reputation.takeEvents()
         var at = start + .seconds(30)
         #expect(!takeProbe(&reputation, at: at))
         at = start + .seconds(61)
@@ -154,7 +154,7 @@ struct ReputationTests {
         record(&reputation, .good, 20, at: at)
         #expect(factor(reputation, at: at) == 1)
         #expect(reputation.trust(upstream: 0, provider: google, at: at).state == .open)
-        let last = reputation.events().last?.change
+        let last = reputation.takeEvents().last?.change
         #expect(last == .unblocked)
         #expect(!takeProbe(&reputation, at: at + .hours(1)), "nothing to probe")
     }
@@ -446,14 +446,14 @@ struct ReputationTests {
                 }
             }
             tell(&b, "b", &a, at: at)
-            #expect(!a.notable(at: at).isEmpty)
+            #expect(!a.degradedPairs(at: at).isEmpty)
             at = at + .days(2)
             _ = a.publish(at: at, name: names)
             _ = b.publish(at: at, name: names)
             at = at + .minutes(1)
         }
-        #expect(a.notable(at: at).isEmpty && b.notable(at: at).isEmpty)
-        for upstream in 0..<8 { #expect(a.lowest(upstream: upstream, at: at) == nil) }
+        #expect(a.degradedPairs(at: at).isEmpty && b.degradedPairs(at: at).isEmpty)
+        for upstream in 0..<8 { #expect(a.lowestTrust(upstream: upstream, at: at) == nil) }
     }
 
     @Test("numbers out of range are of the long tail, upstreams out of range nobody's")

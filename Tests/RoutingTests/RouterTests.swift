@@ -68,7 +68,7 @@ struct RouterTests {
     func weightZero() {
         var router = router([0, 1])
         #expect(choices(&router, 1000).allSatisfy { $0 == 1 })
-        _ = router.monitor.health[1].failed("gone", spread: 0, at: now)
+        _ = router.monitor.health[1].recordFailure("gone", spread: 0, at: now)
         #expect(choices(&router, 3) == [0, 0, 0])
     }
 
@@ -79,11 +79,11 @@ struct RouterTests {
             routes[0].fallback = [["u2"]]
         }
         #expect(choices(&router, 10).allSatisfy { $0 != 2 })
-        _ = router.monitor.health[0].failed("gone", spread: 0, at: now)
+        _ = router.monitor.health[0].recordFailure("gone", spread: 0, at: now)
         #expect(choices(&router, 4) == [1, 1, 1, 1])
-        _ = router.monitor.health[1].failed("gone", spread: 0, at: now)
+        _ = router.monitor.health[1].recordFailure("gone", spread: 0, at: now)
         #expect(choices(&router, 4) == [2, 2, 2, 2])
-        _ = router.monitor.health[0].connected(at: now)
+        _ = router.monitor.health[0].recordConnection(at: now)
         #expect(choices(&router, 2) == [0, 0])
     }
 
@@ -93,7 +93,7 @@ struct RouterTests {
         #expect(choices(&router, 3, excluding: 0b01) == [1, 1, 1])
         #expect(choose(&router, 0b11) == .exhausted)
         #expect(!hasUsable(router, 0b11))
-        _ = router.monitor.health[1].failed("gone", spread: 0, at: now)
+        _ = router.monitor.health[1].recordFailure("gone", spread: 0, at: now)
         #expect(choose(&router, 0b01) == .noneUsable)
         #expect(!hasUsable(router, 0b01))
         #expect(hasUsable(router, 0b10))
@@ -127,7 +127,7 @@ struct RouterTests {
                     route: 0, provider: .other, excluding: 0, isNullSender: false, random: &random, at: at)
                 {
                 case .upstream(0): byFirst += 1
-                case .noneTrusted(let next):
+                case .allBlocked(let next):
                     #expect(next > at && next <= at + .milliseconds(500))
                     waiting += 1
                 default: break
@@ -154,10 +154,10 @@ struct RouterTests {
     @Test("shares stay exact among the others when one is down, and it does not catch up afterwards")
     func afterOutage() {
         var router = router([1, 1, 2])
-        _ = router.monitor.health[2].failed("gone", spread: 0, at: now)
+        _ = router.monitor.health[2].recordFailure("gone", spread: 0, at: now)
         let during = choices(&router, 100)
         #expect(during.count { $0 == 0 } == 50)
-        _ = router.monitor.health[2].connected(at: now)
+        _ = router.monitor.health[2].recordConnection(at: now)
         let after = choices(&router, 100)
         #expect(abs(after.count { $0 == 2 } - 50) <= 1)
     }
@@ -194,6 +194,6 @@ struct RouterTests {
     @Test("the wanted share is the weight's part of its route")
     func wantedShare() {
         let router = router([70, 30])
-        #expect(abs(router.wantedShare(0) - 0.7) < 1e-9)
+        #expect(abs(router.configuredShare(0) - 0.7) < 1e-9)
     }
 }

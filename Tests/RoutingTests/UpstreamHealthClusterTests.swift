@@ -34,7 +34,7 @@ private struct HealthCluster {
         heard = names.map { _ in Array(repeating: 0, count: count) }
         nextMail = []
         for _ in names { nextMail.append(now + .milliseconds(Int64(random.next() % 1000))) }
-        for node in nodes.indices { nodes[node].nodes(alive: names) }
+        for node in nodes.indices { nodes[node].updateNodes(alive: names) }
     }
 
     mutating func run(_ duration: Duration) {
@@ -56,20 +56,20 @@ private struct HealthCluster {
         let reached = isUp && !cutOff.contains(node)
         if case .down(_, let probe) = nodes[node].condition {
             guard probe <= now else { return }
-            nodes[node].beganProbe(at: now)
+            nodes[node].recordProbeStart(at: now)
             probes.append(now)
             if reached {
-                _ = nodes[node].connected(at: now)
+                _ = nodes[node].recordConnection(at: now)
             } else {
-                _ = nodes[node].failed("connection refused", stage: .connect, spread: 0.5, at: now)
+                _ = nodes[node].recordFailure("connection refused", stage: .connect, spread: 0.5, at: now)
             }
         } else if nextMail[node] <= now {
             nextMail[node] = now + interval * (0.5 + random.fraction())
             if reached {
-                _ = nodes[node].answered(at: now)
+                _ = nodes[node].recordAnswer(at: now)
                 answered[node] = now
             } else {
-                _ = nodes[node].failed("connection refused", stage: .connect, spread: 0.5, at: now)
+                _ = nodes[node].recordFailure("connection refused", stage: .connect, spread: 0.5, at: now)
             }
         }
     }
@@ -171,7 +171,7 @@ struct UpstreamHealthClusterTests {
     func garbage() {
         let now = Instant(nanoseconds: 3_000_000_000_000)
         var source = UpstreamHealth(maximumConnections: 20, me: "b")
-        _ = source.failed("no route to host", stage: .connect, spread: 0, at: now)
+        _ = source.recordFailure("no route to host", stage: .connect, spread: 0, at: now)
         guard let value = source.publish(at: now) else {
             Issue.record("nothing to tell")
             return
@@ -179,7 +179,7 @@ struct UpstreamHealthClusterTests {
         var random = SeededRandom(seed: 11)
         for round in 0..<20_000 {
             var health = UpstreamHealth(maximumConnections: 20, me: "a")
-            _ = health.failed("no", spread: 0, at: now)
+            _ = health.recordFailure("no", spread: 0, at: now)
             var bytes =
                 round.isMultiple(of: 2)
                 ? value : (0..<Int(random.next() % 40)).map { _ in UInt8.random(in: 0...255, using: &random) }

@@ -18,10 +18,10 @@ struct UpstreamHealthTests {
         var at = now
         var waits: [Duration] = []
         for _ in 0..<120 {
-            let wait = health.failed("no", spread: 0.5, at: at)
+            let wait = health.recordFailure("no", spread: 0.5, at: at)
             waits.append(wait)
             at = at + wait
-            health.beganProbe(at: at)
+            health.recordProbeStart(at: at)
             at = at + .milliseconds(1)
         }
         #expect(waits.prefix(50).allSatisfy { $0 >= .milliseconds(1099) && $0 <= .milliseconds(1100) })
@@ -31,51 +31,51 @@ struct UpstreamHealthTests {
     @Test("failures before the next probe are of the same round")
     func sameRound() {
         var health = UpstreamHealth(maximumConnections: 20)
-        let wait = health.failed("first", spread: 0.5, at: now)
-        for _ in 0..<19 { #expect(health.failed("same", spread: 0.5, at: now) == wait) }
-        #expect(health.failed("next", spread: 0.5, at: now + wait) == .milliseconds(1100))
+        let wait = health.recordFailure("first", spread: 0.5, at: now)
+        for _ in 0..<19 { #expect(health.recordFailure("same", spread: 0.5, at: now) == wait) }
+        #expect(health.recordFailure("next", spread: 0.5, at: now + wait) == .milliseconds(1100))
         #expect(health.lastFailure == "next")
     }
 
     @Test("a probe that hangs for longer than the wait does not make the next ones come in a heap")
     func slowProbe() {
         var health = UpstreamHealth(maximumConnections: 20)
-        let wait = health.failed("no", spread: 0.5, at: now)
-        health.beganProbe(at: now + wait)
-        let next = health.failed("timed out", spread: 0.5, at: now + wait + .seconds(10))
+        let wait = health.recordFailure("no", spread: 0.5, at: now)
+        health.recordProbeStart(at: now + wait)
+        let next = health.recordFailure("timed out", spread: 0.5, at: now + wait + .seconds(10))
         #expect(next == .zero, "its turn has long come")
-        health.beganProbe(at: now + wait + .seconds(10))
+        health.recordProbeStart(at: now + wait + .seconds(10))
         #expect(down(health)?.nextProbe == now + wait + .milliseconds(11_100))
     }
 
     @Test("a connection ends the outage, an answered transaction the row of failures")
     func connectionIsNoSuccess() {
         var health = UpstreamHealth(maximumConnections: 20)
-        let first = health.failed("no", spread: 0.5, at: now)
-        let ended = health.connected(at: now + first)
+        let first = health.recordFailure("no", spread: 0.5, at: now)
+        let ended = health.recordConnection(at: now + first)
         #expect(ended && health.isUsable)
-        let again = health.failed("no", stage: .mail, spread: 0.5, at: now + first)
+        let again = health.recordFailure("no", stage: .mail, spread: 0.5, at: now + first)
         #expect(again == .seconds(2), "it refuses MAIL each time: probes must not come every second")
         #expect(down(health)?.since == now, "one outage, seen from outside")
         var at = now + first + again
         for wait in [4, 8, 16, 30, 30] {
-            health.beganProbe(at: at)
-            _ = health.connected(at: at)
-            #expect(health.failed("no", stage: .mail, spread: 0.5, at: at) == .seconds(wait))
+            health.recordProbeStart(at: at)
+            _ = health.recordConnection(at: at)
+            #expect(health.recordFailure("no", stage: .mail, spread: 0.5, at: at) == .seconds(wait))
             at = at + .seconds(wait)
         }
-        _ = health.connected(at: at)
-        let ends = health.answered(at: at + .seconds(9))
+        _ = health.recordConnection(at: at)
+        let ends = health.recordAnswer(at: at + .seconds(9))
         #expect(!ends)
-        #expect(health.failed("no", spread: 0.5, at: at + .seconds(10)) == .milliseconds(1100))
+        #expect(health.recordFailure("no", spread: 0.5, at: at + .seconds(10)) == .milliseconds(1100))
         #expect(down(health)?.since == at + .seconds(10))
     }
 
     @Test("an answer ends an outage too")
     func answer() {
         var health = UpstreamHealth(maximumConnections: 20)
-        _ = health.failed("no", spread: 0.5, at: now)
-        let ends = health.answered(at: now)
+        _ = health.recordFailure("no", spread: 0.5, at: now)
+        let ends = health.recordAnswer(at: now)
         #expect(ends && health.isUsable)
         #expect(health.lastAnswer == now)
     }
@@ -84,13 +84,13 @@ struct UpstreamHealthTests {
     func ramp() {
         var health = UpstreamHealth(maximumConnections: 5)
         #expect(health.allowedConnections == 5)
-        _ = health.failed("no", spread: 0.5, at: now)
+        _ = health.recordFailure("no", spread: 0.5, at: now)
         #expect(health.allowedConnections == 1)
-        _ = health.connected(at: now)
+        _ = health.recordConnection(at: now)
         var allowed: [Int] = []
         for _ in 0..<5 {
             allowed.append(health.allowedConnections)
-            _ = health.answered(at: now)
+            _ = health.recordAnswer(at: now)
         }
         #expect(allowed == [2, 3, 4, 5, 5])
         #expect(!health.isRamping)
@@ -105,14 +105,14 @@ struct UpstreamHealthTests {
         #expect(health.mayOpen(at: now + .seconds(4)) == false)
         #expect(health.mayOpen(at: now + .seconds(5)) == true)
         #expect(health.holdOpeningUntil == nil, "it is no deadline any more")
-        _ = health.answered(at: now + .seconds(6))
+        _ = health.recordAnswer(at: now + .seconds(6))
         #expect(health.allowedConnections == 4)
     }
 
     @Test("a person's probe comes at once and keeps the outage's beginning")
     func probeNow() {
         var health = UpstreamHealth(maximumConnections: 20)
-        _ = health.failed("no", spread: 0.5, at: now)
+        _ = health.recordFailure("no", spread: 0.5, at: now)
         health.probeNow(at: now + .milliseconds(1))
         #expect(down(health)?.nextProbe == now + .milliseconds(1))
         #expect(down(health)?.since == now)
@@ -123,17 +123,18 @@ struct UpstreamHealthTests {
     @Test("a refused login is a problem of its own and is tried once a minute")
     func login() {
         var health = UpstreamHealth(maximumConnections: 20)
-        #expect(health.loginRefused("535 5.7.8 no", stage: .ehlo, at: now) == .minutes(1))
+        #expect(health.recordLoginRefusal("535 5.7.8 no", stage: .ehlo, at: now) == .minutes(1))
         #expect(health.problem(at: now) == .loginFailed(reply: "535 5.7.8 no"))
         var at = now
         for _ in 0..<5 {
             at = at + .minutes(1)
             #expect(down(health)?.nextProbe == at)
-            health.beganProbe(at: at)
-            #expect(health.loginRefused("535 5.7.8 still", stage: .ehlo, at: at + .milliseconds(50)) > .seconds(59))
+            health.recordProbeStart(at: at)
+            #expect(
+                health.recordLoginRefusal("535 5.7.8 still", stage: .ehlo, at: at + .milliseconds(50)) > .seconds(59))
         }
-        health.beganProbe(at: at + .minutes(1))
-        let ended = health.connected(at: at + .minutes(1))
+        health.recordProbeStart(at: at + .minutes(1))
+        let ended = health.recordConnection(at: at + .minutes(1))
         #expect(ended && health.problem(at: at) == nil, "the login succeeded")
     }
 
@@ -141,17 +142,17 @@ struct UpstreamHealthTests {
     func refusing() {
         var health = UpstreamHealth(maximumConnections: 20)
         health.isRefusing = true
-        _ = health.answered(at: now)
+        _ = health.recordAnswer(at: now)
         #expect(health.isUsable && health.allowedConnections == 1)
         health.isRefusing = false
-        _ = health.answered(at: now)
+        _ = health.recordAnswer(at: now)
         #expect(health.allowedConnections == 2)
     }
 
     @Test("a person's reset ends the wait after a refused login for good")
     func resetLogin() {
         var health = UpstreamHealth(maximumConnections: 20)
-        _ = health.loginRefused("535 5.7.8 no", stage: .login, at: now)
+        _ = health.recordLoginRefusal("535 5.7.8 no", stage: .login, at: now)
         let at = now + .seconds(5)
         health.probeNow(at: at)
         _ = health.publish(at: at)
@@ -161,10 +162,10 @@ struct UpstreamHealthTests {
     @Test("one that can't be reached any more is probed as such, whatever it refused before")
     func deadAfterLogin() {
         var health = UpstreamHealth(maximumConnections: 20)
-        _ = health.loginRefused("535 no", stage: .ehlo, at: now)
-        health.beganProbe(at: now + .minutes(1))
+        _ = health.recordLoginRefusal("535 no", stage: .ehlo, at: now)
+        health.recordProbeStart(at: now + .minutes(1))
         let at = now + .minutes(2)
-        #expect(health.failed("connection refused", stage: .connect, spread: 0, at: at) <= .seconds(2))
+        #expect(health.recordFailure("connection refused", stage: .connect, spread: 0, at: at) <= .seconds(2))
         #expect(health.problem(at: at) == .unreachable)
     }
 
@@ -174,15 +175,15 @@ struct UpstreamHealthTests {
     func averages() {
         var health = UpstreamHealth(maximumConnections: 20)
         for _ in 0..<50 {
-            _ = health.connected(connect: .milliseconds(20), greeting: .milliseconds(30), at: now)
-            _ = health.answered(at: now)
+            _ = health.recordConnection(connect: .milliseconds(20), greeting: .milliseconds(30), at: now)
+            _ = health.recordAnswer(at: now)
         }
         #expect(health.averages.connect == .milliseconds(20) && health.averages.greeting == .milliseconds(30))
         #expect(health.factor(at: now) == 1)
-        _ = health.failed("no", stage: .connect, spread: 0, at: now)
+        _ = health.recordFailure("no", stage: .connect, spread: 0, at: now)
         #expect(health.factor(at: now) == 0)
-        _ = health.connected(at: now)
-        _ = health.answered(at: now)
+        _ = health.recordConnection(at: now)
+        _ = health.recordAnswer(at: now)
         #expect(health.factor(at: now) == 1, "one outage is no habit")
         for _ in 0..<10 { health.recordRefusalOfMore(than: 1, at: now) }
         let rate = health.averages.failureRate(at: now)
@@ -195,7 +196,7 @@ struct UpstreamHealthTests {
         var health = UpstreamHealth(maximumConnections: 20)
         let wall = WallTime(milliseconds: 1_790_000_000_000)
         #expect(!health.isCertificateNearExpiry(at: wall))
-        (health.certificateExpiry, health.certificateNotice) = (wall + .days(15), .days(14))
+        (health.certificateExpiry, health.certificateWarningPeriod) = (wall + .days(15), .days(14))
         #expect(!health.isCertificateNearExpiry(at: wall))
         #expect(health.isCertificateNearExpiry(at: wall + .days(2)))
         #expect(health.isCertificateNearExpiry(at: wall + .days(100)))

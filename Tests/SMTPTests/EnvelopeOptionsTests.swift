@@ -16,7 +16,7 @@ struct EnvelopeOptionsTests {
             hostname: "relay.example", maximumMessageSize: 1_000_000, maximumMessagesPerSession: 50, mayRelay: relay,
             reportDomain: "reports.example")
         policy.hold = HoldLimit(.days(30), now: now)
-        policy.sendsReports = reports
+        policy.offersDSN = reports
         let dialogue = ServerDialogue()
         dialogue.session = ServerSession(policy: policy, client: ClientInfo(address: "192.0.2.1", tls: tls))
         dialogue.say("EHLO client.example")

@@ -16,12 +16,12 @@ struct CompactionTests {
         let simulation = Simulation(scenario: configuration, nodes: nodes)
         #expect(simulation.finalize(at: 0) == nil)
         simulation.run(for: .seconds(5))
-        simulation.set("up2", [.refuseConnect: 1])
+        simulation.setFaults("up2", [.refuseConnect: 1])
         return simulation
     }
 
     private func settle(_ simulation: Simulation) {
-        simulation.set("up2", [:])
+        simulation.setFaults("up2", [:])
         simulation.settle()
         #expect(simulation.violation == nil)
     }
@@ -53,13 +53,13 @@ struct CompactionTests {
         simulation.run(for: .seconds(1))
         simulation.sendAgain(named, at: 0)
         simulation.run(for: .minutes(29))
-        #expect(simulation.totals.recognised == 1 && simulation.nodesStoring(named).isEmpty)
+        #expect(simulation.totals.recognisedResubmissions == 1 && simulation.nodesStoring(named).isEmpty)
         settle(simulation)
     }
 
     @Test("a journal is sealed before it has more waiting messages than a checkpoint can list", .fullOnly)
     func crowded() throws {
-        let simulation = simulation(nodes: 1) { $0.compaction.capacity = 40 }
+        let simulation = simulation(nodes: 1) { $0.compaction.maximumCheckpointMessages = 40 }
         let delivered = try #require(simulation.send(to: ["r@up1.example"]))
         for number in 0..<100 {
             simulation.send(to: ["r\(number)@up2.example"])
@@ -90,7 +90,7 @@ struct CompactionTests {
     func replaced() throws {
         let simulation = simulation(nodes: 3) { configuration in
             configuration.journalLimit = .kibibytes(8)
-            configuration.compaction.minimum = 0
+            configuration.compaction.minimumFinishedSize = 0
         }
         var ids: [MessageID] = []
         for number in 0..<60 {

@@ -65,7 +65,7 @@ struct DiskStallTests {
             traffic(simulation, at: [1, 2], seconds: 1)
             #expect(simulation.status(of: 0)?.state == .stalled)
         }
-        #expect(simulation.totals.retired > 0)
+        #expect(simulation.totals.retiredCopies > 0)
         settle(simulation)
     }
 
@@ -102,12 +102,12 @@ struct DiskStallTests {
     func allSlow(nodes: Int) {
         let simulation = simulation(nodes: nodes) { $0.journalLimit = .kibibytes(8) }
         let all = Array(0..<nodes)
-        let first = simulation.totals.retired
+        let first = simulation.totals.retiredCopies
         for node in all { simulation.delaySyncs(node, by: .seconds(2)) }
         #expect(traffic(simulation, at: all, seconds: 60).count == 120 * nodes)
         #expect(all.allSatisfy { problems(simulation, $0) == ["disk-slow"] })
         simulation.run(for: .seconds(60))
-        #expect(simulation.backlog == 0 && simulation.totals.retired > first)
+        #expect(simulation.backlog == 0 && simulation.totals.retiredCopies > first)
         simulation.run(for: .seconds(40))
         #expect(all.allSatisfy { problems(simulation, $0).isEmpty })
         settle(simulation)

@@ -51,7 +51,7 @@ struct EgressTests {
         // The first attempt into a black hole fails only with the connect timeout.
         let limit = Duration.seconds(barrier == .blackHole ? 25 : 15)
         #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 30) < limit)
-        #expect(simulation.totals.takeovers == simulation.totals.transfers)
+        #expect(simulation.totals.takeovers == simulation.totals.strandedJournalTransfers)
         EgressTests.expectCleanEnd(simulation)
     }
 
@@ -72,7 +72,7 @@ struct EgressTests {
         let simulation = EgressTests.cluster(nodes: 5, replicas: replicas)
         for node in 0..<5 where node != capable { simulation.setBarrier(.refused, from: node, to: "up1") }
         #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 8) < .seconds(15))
-        #expect(simulation.totals.takeovers == simulation.totals.transfers)
+        #expect(simulation.totals.takeovers == simulation.totals.strandedJournalTransfers)
         EgressTests.expectCleanEnd(simulation)
     }
 
@@ -110,7 +110,7 @@ struct EgressTests {
     @Test("mail that the upstream refuses to relay for any node visits each node once")
     func deniedEverywhere() {
         let simulation = EgressTests.cluster { $0.retry = [.seconds(20)] }
-        simulation.set("up1", [.mailRights: 1])
+        simulation.setFaults("up1", [.mailRights: 1])
         simulation.send(to: ["r@up1.example"])
         simulation.run(for: .minutes(5))
         #expect(simulation.totals.takeovers == 2)

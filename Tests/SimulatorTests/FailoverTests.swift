@@ -20,10 +20,10 @@ struct FailoverTests {
     @Test("a killed node's mail goes out by another, within half a second of its death")
     func kill() throws {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let ids = try (0..<5).map { try #require(simulation.send(to: ["r\($0)@example.net"])) }
         simulation.run(for: .seconds(1))
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.kill(0)
         let death = simulation.clock
         var owned: Duration?
@@ -40,11 +40,11 @@ struct FailoverTests {
     @Test("an owner that was stopped for ten seconds sends no dot when it wakes; others have its mail after a lease")
     func pause() throws {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .milliseconds(500))
         simulation.pause(0, for: .seconds(10))
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .milliseconds(2500))
         #expect(simulation.deliveries(of: id) == 1, "within a lease and half a second")
         simulation.run(for: .seconds(20))
@@ -60,7 +60,7 @@ struct FailoverTests {
         arguments: Fate.allCases)
     func sentAgain(_ fate: Fate) throws {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         // The replicas then have the message, but it is not committed and the client has no reply.
         if [.killedAtOnce, .givenUp].contains(fate) {
             for node in 0..<3 { simulation.stallDisk(node, for: .milliseconds(60)) }
@@ -82,11 +82,11 @@ struct FailoverTests {
         // Peers notice a closed connection within 20 ms.
         simulation.run(for: .milliseconds(25))
         simulation.sendAgain(id, at: 1)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .seconds(30))
         #expect(simulation.deliveries(of: id) == 1)
         #expect(simulation.totals.deliveries == 1)
-        #expect(simulation.totals.recognised == 1)
+        #expect(simulation.totals.recognisedResubmissions == 1)
         #expect(simulation.violation == nil)
     }
 
@@ -104,24 +104,24 @@ struct FailoverTests {
         simulation.run(for: .milliseconds(200))
         simulation.start(0)
         simulation.run(for: .seconds(30))
-        #expect(simulation.totals.deliveries == 1 && simulation.totals.recognised == 1)
+        #expect(simulation.totals.deliveries == 1 && simulation.totals.recognisedResubmissions == 1)
         #expect(simulation.violation == nil)
     }
 
     @Test("a message is known when its client sends it again long after another node has delivered it", .fullOnly)
     func sentAgainLater() throws {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .milliseconds(50))
         simulation.kill(0)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         // The journal is taken over, finished and gone.
         simulation.run(for: .seconds(30))
-        #expect(simulation.deliveries(of: id) == 1 && simulation.totals.retired > 0)
+        #expect(simulation.deliveries(of: id) == 1 && simulation.totals.retiredCopies > 0)
         for node in [1, 2] { simulation.sendAgain(id, at: node) }
         simulation.run(for: .seconds(30))
-        #expect(simulation.totals.deliveries == 1 && simulation.totals.recognised == 2)
+        #expect(simulation.totals.deliveries == 1 && simulation.totals.recognisedResubmissions == 2)
         #expect(simulation.violation == nil)
     }
 
@@ -142,7 +142,7 @@ struct FailoverTests {
             for (number, id) in ids.enumerated() { simulation.sendAgain(id, at: 1 + number % (nodes - 1)) }
             simulation.run(for: .seconds(20))
             #expect(simulation.violation == nil && simulation.sentTwice == 0, "seed \(seed)")
-            recognised += simulation.totals.recognised
+            recognised += simulation.totals.recognisedResubmissions
         }
         #expect(recognised > 50)
     }
@@ -154,7 +154,7 @@ struct FailoverTests {
         simulation.run(for: .seconds(1))
         for node in 0..<nodes { simulation.sendAgain(id, at: node) }
         simulation.run(for: .seconds(20))
-        #expect(simulation.totals.deliveries == 1 && simulation.totals.recognised == nodes)
+        #expect(simulation.totals.deliveries == 1 && simulation.totals.recognisedResubmissions == nodes)
         #expect(simulation.violation == nil)
     }
 
@@ -166,7 +166,7 @@ struct FailoverTests {
         simulation.sendAgain(id, at: 0)
         simulation.sendAgain(id, at: 1)
         simulation.run(for: .seconds(5))
-        #expect(simulation.totals.deliveries == 3 && simulation.totals.recognised == 0)
+        #expect(simulation.totals.deliveries == 3 && simulation.totals.recognisedResubmissions == 0)
         #expect(simulation.violation == nil)
     }
 
@@ -175,11 +175,11 @@ struct FailoverTests {
         arguments: [false, true])
     func uncertain(_ isHeld: Bool) throws {
         let simulation = FailoverTests.simulation { if isHeld { $0.uncertain = .hold } }
-        simulation.set("up1", [.dotUnanswered: 1])
+        simulation.setFaults("up1", [.dotUnanswered: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .milliseconds(200))
         #expect(simulation.deliveries(of: id) == 1 && !simulation.isFinished(id))
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.kill(0)
         simulation.run(for: .seconds(20))
         #expect(simulation.deliveries(of: id) == (isHeld ? 1 : 2))
@@ -194,11 +194,11 @@ struct FailoverTests {
     @Test("all killed at once: everything that was answered 250 is delivered after their start")
     func all() throws {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let ids = try (0..<9).map { try #require(simulation.send(to: ["r\($0)@example.net"], at: $0 % 3)) }
         simulation.run(for: .seconds(1))
         for node in 0..<3 { simulation.kill(node) }
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .seconds(5))
         for node in 0..<3 { simulation.start(node) }
         simulation.run(for: .seconds(30))
@@ -209,11 +209,11 @@ struct FailoverTests {
     @Test("a drained node hands over, and nothing is sent twice or listed as uncertain")
     func drain() throws {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.dataTransient: 1])
+        simulation.setFaults("up1", [.dataTransient: 1])
         let ids = try (0..<5).map { try #require(simulation.send(to: ["r\($0)@example.net"])) }
         simulation.run(for: .seconds(1))
         simulation.drain(0)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .seconds(20))
         for id in ids { #expect(simulation.deliveries(of: id) == 1) }
         #expect(simulation.totals.duplicates == 0 && simulation.violation == nil)
@@ -238,7 +238,7 @@ struct FailoverTests {
     @Test("the tail of an owner that was cut off is cut when it is back, and its index is made anew")
     func tail() throws {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let ids = try (0..<3).map { try #require(simulation.send(to: ["r\($0)@example.net"])) }
         simulation.run(for: .seconds(1))
         simulation.cutOff([0])
@@ -246,7 +246,7 @@ struct FailoverTests {
         let lost = try #require(simulation.send(to: ["lost@example.net"]))
         simulation.run(for: .seconds(6))
         #expect(simulation.owner(of: ids[0]) != 0)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.cutOff([])
         simulation.run(for: .seconds(30))
         for id in ids { #expect(simulation.deliveries(of: id) == 1) }
@@ -258,8 +258,8 @@ struct FailoverTests {
         "an owner that wakes with its lease over sends no dot; a late outcome ends the hold of what was uncertain",
         .fullOnly)
     func guards() {
-        for stop in Simulation.stops {
-            let woken = Simulation.wokenOwner(stoppedAfter: stop)
+        for stop in Simulation.ownerPauseDelays {
+            let woken = Simulation.ownerResumesAfterLeaseExpiry(stoppedAfter: stop)
             // Stopped behind the dot, its fate is uncertain and it is sent again.
             #expect(woken.violation == nil && (1...2).contains(woken.totals.deliveries))
         }
@@ -269,7 +269,7 @@ struct FailoverTests {
         // One attempt was refused, the later one is of unknown fate: the first says nothing of it.
         let refused = Simulation.lateRefusal()
         #expect(refused?.violation == nil && refused?.backlog == 1 && refused?.totals.bounces == 0)
-        let released = Simulation.releasedBehindDot()
+        let released = Simulation.journalReleasedBeforeDotReply()
         #expect(released.violation == nil && released.totals.deliveries == 1 && released.totals.lateOutcomes > 0)
         #expect(released.backlog == 0)
         for mutant in [
@@ -321,7 +321,7 @@ struct BrokenLeaseTests {
             if seed <= 5 || drifting.doubleLeases == 0 {
                 drifting.add(
                     run(seed) {
-                        $0.clocksBeyondBound = true
+                        $0.exceedsClockDriftBound = true
                         $0.faults.insert(.isolation)
                     })
             }
@@ -343,22 +343,22 @@ struct BrokenLeaseTests {
     @Test("commands on single recipients survive a takeover and spare the others")
     func recipientCommands() throws {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let id = try #require(simulation.send(to: (0..<5).map { "r\($0)@example.net" }, at: 0))
         for (position, verb) in [Command.Verb.bounce, .hold, .cancel, .cancel].enumerated() {
             simulation.run(for: .seconds(2))
-            simulation.ask(verb, id, recipients: [position], keptFor: .minutes(5))
+            simulation.issueCommand(verb, id, recipients: [position], keptFor: .minutes(5))
         }
         simulation.run(for: .seconds(2))
         simulation.kill(0)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .minutes(2))
         #expect(simulation.deliveries(of: id) == 1)
-        simulation.ask(.restore, id, recipients: [2])
+        simulation.issueCommand(.restore, id, recipients: [2])
         simulation.run(for: .minutes(6))
         let states = simulation.message(id)?.recipients.map(\.state)
         #expect(states == ["failed", "held", "delivered", "cancelled", "delivered"])
-        simulation.ask(.release, id)
+        simulation.issueCommand(.release, id)
         simulation.run(for: .minutes(1))
         #expect(simulation.deliveries(of: id) == 3 && simulation.isFinished(id))
         #expect(simulation.violation == nil)
@@ -367,16 +367,16 @@ struct BrokenLeaseTests {
     @Test("what was cancelled is restored by whoever owns it then")
     func restoredElsewhere() {
         let simulation = FailoverTests.simulation()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let ids = (0..<2).compactMap { simulation.send(to: ["r\($0)@example.net"], at: 0) }
         simulation.run(for: .seconds(2))
-        for id in ids { simulation.ask(.cancel, id, keptFor: .minutes(5)) }
+        for id in ids { simulation.issueCommand(.cancel, id, keptFor: .minutes(5)) }
         simulation.run(for: .seconds(2))
         simulation.kill(0)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .seconds(20))
         #expect(ids.allSatisfy { simulation.deliveries(of: $0) == 0 && !simulation.isFinished($0) })
-        simulation.ask(.restore, ids[0])
+        simulation.issueCommand(.restore, ids[0])
         simulation.run(for: .minutes(6))
         #expect(ids.map { simulation.deliveries(of: $0) } == [1, 0] && simulation.backlog == 0)
         #expect(simulation.violation == nil)

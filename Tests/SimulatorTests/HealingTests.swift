@@ -34,7 +34,7 @@ struct HealingTests {
     @Test("three machines renewed one after the other, each with an empty disk, lose nothing", .fullOnly)
     func renewed() {
         let simulation = simulation(nodes: 3)
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         for number in 0..<60 { simulation.send(to: ["r\(number)@example.net"], at: number % 3) }
         simulation.run(for: .seconds(2))
         for node in 0..<3 {
@@ -43,7 +43,7 @@ struct HealingTests {
             #expect(heals(simulation, within: .seconds(20)), "after node \(node)")
         }
         #expect(simulation.backlog == 60)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.settle()
         #expect(simulation.violation == nil)
         #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 60)
@@ -54,7 +54,7 @@ struct HealingTests {
         arguments: [false, true])
     func manyJournals(ownerDies: Bool) throws {
         let simulation = simulation(nodes: 3) { $0.journalLimit = ByteCount(bytes: 400) }
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         for number in 0..<200 {
             simulation.send(to: ["r\(number)@example.net"], at: 0)
             simulation.run(for: .milliseconds(50))
@@ -69,7 +69,7 @@ struct HealingTests {
         }
         // One at a time takes over a minute.
         #expect(heals(simulation, within: .seconds(20)))
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.settle()
         #expect(simulation.violation == nil)
         #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 200)
@@ -80,7 +80,7 @@ struct HealingTests {
         .fullOnly)
     func lostMajority() throws {
         let simulation = simulation(nodes: 3)
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         for number in 0..<60 { simulation.send(to: ["r\(number)@example.net"], at: number % 3) }
         simulation.run(for: .seconds(2))
         simulation.wipe(1)
@@ -90,9 +90,9 @@ struct HealingTests {
         #expect(stuck.reduce(0) { $0 + $1.unfinished } == 60 && stuck.allSatisfy { $0.role != .owner })
         let lost = Set(stuck.flatMap(\.copies).filter { !$0.isAlive }.map(\.replica))
         #expect(lost.count == 2)
-        simulation.giveUp(lost.sorted(), at: 0)
+        simulation.declareDisksLost(lost.sorted(), at: 0)
         #expect(heals(simulation, within: .seconds(30)))
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.settle()
         #expect(simulation.violation == nil)
         #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 60)
@@ -101,7 +101,7 @@ struct HealingTests {
     @Test("with two copies, a node that comes back with an empty disk loses nothing")
     func lostHalf() {
         let simulation = simulation(nodes: 2) { $0.replicas = 2 }
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         for number in 0..<20 { simulation.send(to: ["r\(number)@example.net"], at: number % 2) }
         simulation.run(for: .seconds(2))
         for node in 0..<2 {
@@ -109,7 +109,7 @@ struct HealingTests {
             simulation.run(for: .seconds(30))
         }
         #expect(simulation.backlog == 20)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.settle()
         #expect(simulation.violation == nil)
         #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 20)
@@ -119,7 +119,7 @@ struct HealingTests {
     func halfLostDuringRemoval() throws {
         let simulation = try #require(Simulation.halfLostDuringRemoval())
         #expect(isWhole(simulation) && simulation.backlog == 1)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.settle()
         #expect(simulation.violation == nil && simulation.totals.deliveries == 1)
         #expect(Simulation.scenario(without: "half-without-removed")?.violation != nil)
@@ -135,7 +135,7 @@ struct HealingTests {
     @Test("a spare takes the place of a node that stays silent, and not before its time", .fullOnly)
     func spare() {
         let simulation = simulation(nodes: 4) { $0.healAfter = .seconds(30) }
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         for number in 0..<20 { simulation.send(to: ["r\(number)@example.net"], at: 0) }
         simulation.run(for: .seconds(1))
         let lost = (1..<4).first { simulation.status(of: $0)?.journals.contains { $0.unfinished > 0 } == true }
@@ -150,14 +150,14 @@ struct HealingTests {
         let copies = journals.filter { $0.bytes.bytes > 0 && $0.role != .owner }
         #expect(copies.allSatisfy { $0.copies.contains { $0.replica.node == simulation.name(of: lost ?? 1) } })
         #expect(isWhole(simulation) && simulation.backlog == 20)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.settle()
         #expect(simulation.violation == nil && simulation.backlog == 0)
     }
 
     @Test("the replica set changes only after the takeover is committed", .fullOnly)
     func takeoverFirst() throws {
-        let simulation = try #require(Simulation.twoChanges())
+        let simulation = try #require(Simulation.overlappingReplicaSetChanges())
         #expect(simulation.violation == nil && simulation.backlog == 1)
         #expect(Simulation.scenario(without: "change-in-takeover")?.violation != nil, "change-in-takeover is noticed")
     }

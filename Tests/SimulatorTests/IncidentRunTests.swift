@@ -38,7 +38,7 @@ struct HangTests {
         send(earlier)
         var random = SeededRandom(seed: 1)
         var hang = Incident(wordings: [Reply(451, 4, 0, 0, "unused")], &random)
-        (hang.stage, hang.symptom, hang.share, hang.flapping) = (.mail, .delay(.hours(1)), 1, nil)
+        (hang.stage, hang.symptom, hang.affectedFraction, hang.flapInterval) = (.mail, .delay(.hours(1)), 1, nil)
         simulation.upstreams[0].incident = hang
         send(300)
         simulation.run(for: .seconds(15))

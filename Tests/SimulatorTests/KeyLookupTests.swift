@@ -24,7 +24,7 @@ struct KeyLookupTests {
             for id in ids { simulation.sendAgain(id, at: node) }
         }
         simulation.run(for: .seconds(10))
-        #expect(simulation.totals.recognised == ids.count * nodes.count)
+        #expect(simulation.totals.recognisedResubmissions == ids.count * nodes.count)
         #expect(simulation.totals.deliveries == ids.count && simulation.violation == nil)
     }
 

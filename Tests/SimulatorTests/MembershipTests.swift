@@ -17,7 +17,7 @@ struct MembershipTests {
     }
 
     private func isMarked(_ id: MessageID, in simulation: Simulation) -> Bool {
-        simulation.oracle.messages[id]?.recipients.contains(where: \.isMarked) == true
+        simulation.oracle.messages[id]?.recipients.contains(where: \.isMarkedUncertain) == true
     }
 
     @Test("a retry after a lost reply is listed at any node", arguments: 0..<scaled(2, full: 5))
@@ -29,7 +29,7 @@ struct MembershipTests {
     @Test("waiting mail is neither listed nor held after takeovers")
     func ordinaryTakeover() throws {
         let simulation = cluster(nodes: 3, holds: true)
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         for _ in 0..<2 {
             simulation.run(for: .seconds(3))
@@ -95,7 +95,7 @@ struct MembershipTests {
     @Test("status names the remedy for mail whose copies are all on drained nodes")
     func drainedHolders() throws {
         let simulation = cluster(nodes: 5)
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         let journal = try #require(simulation.status(of: 0)?.journals.first { $0.role == .owner })
         for (copy, mayFail) in zip(journal.copies, [1, 0, 0]) {

@@ -45,11 +45,11 @@ struct NewClusterTests {
     @Test("mixed builds choose the version that they share, and only an operator raises it", arguments: [1, 3])
     func mixed(previousNodes: Int) {
         let simulation = simulation(nodes: 3)
-        for node in 0..<previousNodes { simulation.install(Simulation.previous, on: node) }
+        for node in 0..<previousNodes { simulation.install(Simulation.previousBuildVersions, on: node) }
         simulation.run(for: .seconds(20))
         #expect(simulation.activeVersions == [3, 3, 3])
         for node in 0..<previousNodes {
-            simulation.install(Simulation.newer, on: node)
+            simulation.install(Simulation.currentBuildVersions, on: node)
             simulation.replaceWithNewDisk(node)
             simulation.run(for: .seconds(20))
         }

@@ -33,7 +33,7 @@ struct OutageTests {
         }
         traffic(every: .seconds(5), for: .minutes(5))
         #expect(simulation.backlog <= 2)
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         simulation.run(for: .seconds(10))
         let before = sent.count
         traffic(every: .seconds(5), for: .hours(3))
@@ -44,7 +44,7 @@ struct OutageTests {
         let oldest = try #require(simulation.message(backlog[0]))
         #expect(oldest.recipients[0].tries <= 1, "waiting for an upstream keeps the retry step")
 
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.onTransaction = { begun.append($0.message) }
         let sentBefore = sent.count
         traffic(every: .milliseconds(500), for: .minutes(3))
@@ -66,7 +66,7 @@ struct OutageTests {
     @Test("an upstream that greets with 554 bounces nothing and is reported in the status")
     func blocked() throws {
         let simulation = Simulation(scenario: OutageTests.configuration(upstreams: 1))
-        simulation.set("up1", [.greetPermanent: 1])
+        simulation.setFaults("up1", [.greetPermanent: 1])
         for number in 0..<50 {
             simulation.send(to: ["r\(number)@example.net", "q\(number)@example.org"])
             simulation.run(for: .minutes(1))
@@ -85,7 +85,7 @@ struct OutageTests {
     @Test("a suspended account bounces nothing: MAIL refused for lack of rights", .fullOnly)
     func suspended() {
         let simulation = Simulation(scenario: OutageTests.configuration(upstreams: 1))
-        simulation.set("up1", [.mailRights: 1])
+        simulation.setFaults("up1", [.mailRights: 1])
         for number in 0..<20 { simulation.send(to: ["r\(number)@example.net"]) }
         simulation.run(for: .hours(6))
         #expect(simulation.backlog == 20 && simulation.totals.bounces == 0)
@@ -100,7 +100,7 @@ struct OutageTests {
         ] as [Fault])
     func failover(_ fault: Fault) throws {
         let simulation = Simulation(scenario: OutageTests.configuration(upstreams: 2))
-        simulation.set("up1", [fault: 1])
+        simulation.setFaults("up1", [fault: 1])
         var ids: [MessageID] = []
         for number in 0..<10 { ids.append(try #require(simulation.send(to: ["r\(number)@example.net"]))) }
         simulation.run(for: .seconds(20))
@@ -115,13 +115,13 @@ struct OutageTests {
         var configuration = OutageTests.configuration(upstreams: 1)
         configuration.upstreams[0].maximumConnections = connections
         let simulation = Simulation(scenario: configuration)
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         var backlog: Set<MessageID> = []
         for number in 0..<300 {
             backlog.insert(try #require(simulation.send(to: ["old\(number)@example.net"])))
         }
         simulation.run(for: .minutes(1))
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         var begun: [Bool] = []
         simulation.onTransaction = { begun.append(backlog.contains($0.message)) }
         // More than the upstream takes, until half of the backlog is gone.
@@ -139,7 +139,7 @@ struct OutageTests {
         "a used connection that the upstream closes is no attempt: the message goes on a fresh one at once", .fullOnly)
     func stale() throws {
         let simulation = Simulation(scenario: OutageTests.configuration(upstreams: 1))
-        simulation.set("up1", [.staleConnection: 1])
+        simulation.setFaults("up1", [.staleConnection: 1])
         for number in 0..<300 {
             let id = try #require(simulation.send(to: ["r\(number)@example.net"]))
             simulation.run(for: .milliseconds(1 + number * 7))

@@ -39,14 +39,14 @@ struct QuarantineTests {
 
         for node in 0..<nodes { simulation.crash(.powerLoss, at: node) }
         simulation.run(for: .minutes(3))
-        for verb in [Command.Verb.release, .retry, .bounce] { simulation.ask(verb, poison) }
+        for verb in [Command.Verb.release, .retry, .bounce] { simulation.issueCommand(verb, poison) }
         simulation.run(for: .seconds(5))
         #expect(isQuarantinedEverywhere(simulation) && simulation.message(poison)?.state == .held)
-        #expect((0..<nodes).map(simulation.crashes).max() == 1)
+        #expect((0..<nodes).map(simulation.crashCount).max() == 1)
 
-        simulation.cure(at: nodes - 1)
+        simulation.clearPoisonAndQuarantine(at: nodes - 1)
         simulation.run(for: .seconds(1))
-        simulation.ask(.release, poison)
+        simulation.issueCommand(.release, poison)
         simulation.settle()
         #expect(simulation.violation == nil && simulation.deliveries(of: poison) == 2)
     }
@@ -58,12 +58,12 @@ struct QuarantineTests {
         simulation.poison(poison)
         for step in 0..<60 {
             simulation.run(for: .milliseconds(50))
-            guard simulation.crashes(of: step % 3) > 0 else { continue }
+            guard simulation.crashCount(of: step % 3) > 0 else { continue }
             simulation.start(step % 3)
             simulation.crash(.powerLoss, at: step % 3)
         }
         simulation.run(for: .seconds(30))
-        #expect(isQuarantinedEverywhere(simulation) && (0..<3).map(simulation.crashes).max() == 1)
+        #expect(isQuarantinedEverywhere(simulation) && (0..<3).map(simulation.crashCount).max() == 1)
         #expect(simulation.violation == nil)
     }
 
@@ -73,7 +73,7 @@ struct QuarantineTests {
         let poison = try #require(simulation.send(to: ["p@example.net"]))
         simulation.poison(poison)
         simulation.run(for: .seconds(10))
-        for node in 0..<3 { simulation.stepWall(by: .days(400), at: node) }
+        for node in 0..<3 { simulation.stepWallClock(by: .days(400), at: node) }
         simulation.run(for: .seconds(10))
         #expect(isQuarantinedEverywhere(simulation) && simulation.message(poison)?.state == .held)
     }

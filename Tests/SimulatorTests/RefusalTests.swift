@@ -12,7 +12,7 @@ struct RefusalTests {
     static let refusals: [Refusal] = {
         let file = URL(filePath: #filePath).deletingLastPathComponent()
             .appending(path: "../RoutingTests/Replies/replies.tsv")
-        return Refusal.read((try? String(contentsOf: file, encoding: .utf8)) ?? "")
+        return Refusal.parseTable((try? String(contentsOf: file, encoding: .utf8)) ?? "")
     }()
 
     @Test("whatever an upstream tells one sender, another's mail goes at once", arguments: Refusal.Stage.allCases)

@@ -168,14 +168,14 @@ struct RoutingTests {
     func death() throws {
         let run = Run(seed: 5)
         run.traffic(to: ["example.net"], every: .milliseconds(50), for: .seconds(10))
-        run.simulation.set("up1", [.refuseConnect: 1])
+        run.simulation.setFaults("up1", [.refuseConnect: 1])
         run.traffic(to: ["example.net"], every: .milliseconds(50), for: .seconds(10))
         #expect(run.simulation.backlog <= 3, "nothing waits for it")
         var probes: [Instant] = []
         run.simulation.onConnect = { if $0 == "up1" { probes.append($1) } }
         run.traffic(to: ["example.net"], every: .milliseconds(50), for: .seconds(60))
         #expect(probes.count <= 61 && probes.count >= 20, "\(probes.count) probes in a minute")
-        run.simulation.set("up1", [:])
+        run.simulation.setFaults("up1", [:])
         run.forget()
         run.traffic(to: ["example.net"], every: .milliseconds(50), for: .seconds(5))
         #expect(run.share(of: "up1", at: "example.net") > 0, "it carries mail within 5 s")

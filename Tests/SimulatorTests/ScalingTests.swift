@@ -8,15 +8,15 @@ struct ScalingTests {
     func perMail() {
         let (small, large) = (Scaling(nodes: 3), Scaling(nodes: 9))
         #expect(small.violation == nil && large.violation == nil)
-        #expect(small.mail.messages >= 4, "two replicas receive and acknowledge it")
-        #expect(large.mail.messages <= small.mail.messages * 1.1)
-        #expect(large.mail.bytes <= small.mail.bytes * 1.1)
+        #expect(small.trafficPerMail.messages >= 4, "two replicas receive and acknowledge it")
+        #expect(large.trafficPerMail.messages <= small.trafficPerMail.messages * 1.1)
+        #expect(large.trafficPerMail.bytes <= small.trafficPerMail.bytes * 1.1)
     }
 
     @Test("an idempotency key costs six more protocol messages at most, in any cluster", arguments: [9, 14])
     func perKey(nodes: Int) {
         let scaling = Scaling(nodes: nodes)
         #expect(scaling.violation == nil)
-        #expect(scaling.mailWithKey.messages <= scaling.mail.messages + 6.1)
+        #expect(scaling.trafficPerKeyedMail.messages <= scaling.trafficPerMail.messages + 6.1)
     }
 }

@@ -11,7 +11,7 @@ struct ScheduleTests {
         var configuration = Plan.configuration(upstreams: 1, seed: 3)
         configuration.retry = [.minutes(1), .minutes(5), .minutes(15), .hours(1)]
         let simulation = Simulation(scenario: configuration)
-        simulation.set("up1", [.recipientTransient: 1])
+        simulation.setFaults("up1", [.recipientTransient: 1])
         var times: [Instant] = []
         simulation.onTransaction = { times.append($0.at) }
         _ = try #require(simulation.send(to: ["r@example.net"]))
@@ -31,7 +31,7 @@ struct ScheduleTests {
         configuration.retry = [.minutes(10)]
         configuration.lifetime = .hours(2)
         let simulation = Simulation(scenario: configuration)
-        simulation.set("up1", [.recipientTransient: 1])
+        simulation.setFaults("up1", [.recipientTransient: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .minutes(119))
         #expect(!simulation.isFinished(id) && simulation.totals.bounces == 0)
@@ -46,13 +46,13 @@ struct ScheduleTests {
         arguments: [-3650, -40, 40, 3650] as [Int64])
     func jump(_ days: Int64) throws {
         let simulation = Simulation(scenario: Plan.configuration(upstreams: 1, seed: 5))
-        simulation.set("up1", [.recipientTransient: 1])
+        simulation.setFaults("up1", [.recipientTransient: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .minutes(10))
-        simulation.stepWall(by: .days(days))
+        simulation.stepWallClock(by: .days(days))
         simulation.run(for: .minutes(9))
         #expect(!simulation.isFinished(id), "nothing expires within ten minutes of a step")
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .hours(1))
         #expect(simulation.isFinished(id) && simulation.deliveries(of: id) == 1)
         #expect(simulation.violation == nil && simulation.totals.bounces == 0)
@@ -61,12 +61,12 @@ struct ScheduleTests {
     @Test("after a restart under a wall clock that went back, mail is due within the longest wait", .fullOnly)
     func jumpAndRestart() throws {
         let simulation = Simulation(scenario: Plan.configuration(upstreams: 1, seed: 6))
-        simulation.set("up1", [.recipientTransient: 1])
+        simulation.setFaults("up1", [.recipientTransient: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .minutes(30))
         simulation.crash(.kill)
-        simulation.stepWall(by: .days(-3650))
-        simulation.set("up1", [:])
+        simulation.stepWallClock(by: .days(-3650))
+        simulation.setFaults("up1", [:])
         simulation.run(for: .hours(5))
         #expect(simulation.deliveries(of: id) == 1)
         #expect(simulation.violation == nil)
@@ -88,7 +88,7 @@ struct ScheduleTests {
     @Test("452 4.5.3 on a later RCPT opens the next transaction at once")
     func tooMany() throws {
         let simulation = Simulation(scenario: Plan.configuration(upstreams: 1, seed: 9))
-        simulation.set("up1", [.tooManyRecipients: 0.3])
+        simulation.setFaults("up1", [.tooManyRecipients: 0.3])
         var ids: [MessageID] = []
         for number in 0..<20 {
             ids.append(try #require(simulation.send(to: (0..<10).map { "r\($0).\(number)@example.net" })))
@@ -107,17 +107,17 @@ struct ScheduleTests {
         var configuration = Plan.configuration(upstreams: 1, seed: 10)
         configuration.uncertain = .hold
         let simulation = Simulation(scenario: configuration)
-        simulation.set("up1", [.dotUnanswered: 1])
+        simulation.setFaults("up1", [.dotUnanswered: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .milliseconds(100))
         #expect(simulation.deliveries(of: id) == 1 && !simulation.isFinished(id))
         simulation.crash(.kill)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .hours(1))
         let message = try #require(simulation.message(id))
         #expect(message.isUncertain && message.state == .held)
         #expect(simulation.deliveries(of: id) == 1)
-        simulation.ask(.release, id)
+        simulation.issueCommand(.release, id)
         simulation.run(for: .minutes(1))
         #expect(simulation.deliveries(of: id) == 2 && simulation.isFinished(id))
         #expect(simulation.violation == nil)

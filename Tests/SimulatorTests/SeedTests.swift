@@ -33,18 +33,18 @@ struct SeedTests {
         var totals = Totals()
         for seed in block * 25 + 1...block * 25 + 25 { totals.add(SeedTests.check(UInt64(seed))) }
         // A plan that does nothing proves nothing.
-        #expect(totals.accepted > 100 && totals.deliveries > 100 && totals.starts > 25)
+        #expect(totals.accepted > 100 && totals.deliveries > 100 && totals.nodeStarts > 25)
     }
 
     @Test("an expiry whose header is read from a stalled disk may be recorded after a step of the clock", .fullOnly)
-    func expiryAcrossClockStep() { #expect(SeedTests.check(9271, nodes: 5).starts > 5) }
+    func expiryAcrossClockStep() { #expect(SeedTests.check(9271, nodes: 5).nodeStarts > 5) }
 
     @Test("a few seeds of three nodes and of five break no promise", .fullOnly, arguments: 0..<2)
     func clusters(_ block: Int) {
         var totals = Totals()
         for seed in block * 3 + 1...block * 3 + 3 { totals.add(SeedTests.check(UInt64(seed), nodes: 3)) }
         totals.add(SeedTests.check(UInt64(block + 1), nodes: 5))
-        #expect(totals.accepted > 20 && totals.deliveries > 20 && totals.starts > 12 && totals.takeovers > 0)
+        #expect(totals.accepted > 20 && totals.deliveries > 20 && totals.nodeStarts > 12 && totals.takeovers > 0)
         #expect(totals.doubleLeases == 0)
     }
 
@@ -66,7 +66,7 @@ struct SeedTests {
         ] as [(UInt64, Int)])
     func found(_ seed: UInt64, _ nodes: Int) {
         let totals = SeedTests.check(seed, nodes: nodes)
-        #expect(totals.accepted > 0 && totals.starts > 1)
+        #expect(totals.accepted > 0 && totals.nodeStarts > 1)
     }
 
     @Test("the pause in expiry after a step of the wall clock is timed by the node's own clock")
@@ -78,9 +78,9 @@ struct SeedTests {
         let simulation = Simulation(plan)
         simulation.start()
         simulation.run(for: .seconds(1))
-        simulation.set("up1", [.recipientTransient: 1])
+        simulation.setFaults("up1", [.recipientTransient: 1])
         simulation.send(to: ["r@example.net"])
-        simulation.stepWall(by: .hours(1))
+        simulation.stepWallClock(by: .hours(1))
         // On this node, ten minutes take 577 s.
         simulation.run(for: .seconds(570))
         #expect(simulation.totals.expired == 0)
@@ -100,13 +100,13 @@ struct SeedTests {
         ] as [(UInt64, Int)])
     func healing(_ seed: UInt64, _ nodes: Int) {
         let totals = SeedTests.check(seed, nodes: nodes)
-        #expect(totals.accepted > 0 && totals.starts > 1)
+        #expect(totals.accepted > 0 && totals.nodeStarts > 1)
     }
 
     @Test("a seed whose second minute found a hold that an earlier release undid finds nothing any more", .fullOnly)
     func foundLate() {
         let totals = SeedTests.check(713_604, nodes: 3, shortest: .minutes(1))
-        #expect(totals.accepted > 0 && totals.starts > 1)
+        #expect(totals.accepted > 0 && totals.nodeStarts > 1)
     }
 
     @Test(
@@ -142,7 +142,7 @@ struct SeedTests {
         for seed in 426...725 { totals.add(SeedTests.check(UInt64(seed))) }
         let missing = Fault.allCases.filter { totals.faults[$0] == nil && !Fault.clusterOnly.contains($0) }
         #expect(missing.isEmpty)
-        #expect(totals.duplicates > 0 && totals.bounces > 0 && totals.expired > 0 && totals.retired > 0)
+        #expect(totals.duplicates > 0 && totals.bounces > 0 && totals.expired > 0 && totals.retiredCopies > 0)
         #expect(totals.compactions > 300)
     }
 }

@@ -35,7 +35,7 @@ struct SizeTests {
     @Test("an envelope of nearly 4 MB reaches a node that was down, and survives its owner")
     func envelope() throws {
         let simulation = cluster()
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         simulation.kill(2)
         let id = try #require(
             simulation.submit(letter(to: 15_750, length: 250, simulation), to: simulation.machines[0]))
@@ -57,12 +57,12 @@ struct SizeTests {
         simulation.block("up1", at: "full.example", with: Reply(550, 5, 2, 2, words))
         let full = (0..<60).map { "r\($0)@full.example" }
         let id = try #require(simulation.send(to: (0..<2000).map { "r\($0)@example.net" } + full))
-        simulation.set("up1", [.recipientTransient: 0.02, .dotTransient: 0.1])
+        simulation.setFaults("up1", [.recipientTransient: 0.02, .dotTransient: 0.1])
         for node in 0..<3 {
             simulation.run(for: .seconds(node == 0 ? 0.2 : 5))
             simulation.crash(.kill, at: node)
         }
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.settle()
         #expect(simulation.isFinished(id) && simulation.deliveries(of: id) >= 2000 && simulation.totals.bounces > 0)
         #expect(simulation.violation == nil)

@@ -7,7 +7,7 @@ import Testing
 struct UpgradeTests {
     private func simulation(seed: UInt64 = 21) -> Simulation {
         let simulation = FailoverTests.simulation(seed: seed)
-        for node in 0..<3 { simulation.install(Simulation.older, on: node) }
+        for node in 0..<3 { simulation.install(Simulation.oldestBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
         return simulation
     }
@@ -18,7 +18,7 @@ struct UpgradeTests {
         for node in 0..<3 {
             #expect(simulation.finalize(at: 0) != nil)
             #expect(simulation.activeVersions == [1, 1, 1])
-            simulation.install(Simulation.newer, on: node)
+            simulation.install(Simulation.currentBuildVersions, on: node)
             simulation.run(for: .seconds(8))
         }
         let id = try #require(simulation.send(to: ["r@example.net"]))
@@ -36,14 +36,16 @@ struct UpgradeTests {
         arguments: scaled([3], full: [1, 2, 3] as [UInt32]))
     func stepwise(version: UInt32) throws {
         let simulation = simulation()
-        simulation.install(Simulation.newer, on: 0)
-        for node in 1..<3 { simulation.install(Simulation.previous, on: node) }
+        simulation.install(Simulation.currentBuildVersions, on: 0)
+        for node in 1..<3 { simulation.install(Simulation.previousBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
         #expect(simulation.finalize(4, at: 0)?.contains("b supports versions 1-3: upgrade it first") == true)
         #expect(simulation.finalize(version, at: 0, pause: .seconds(5)) == nil)
         #expect(simulation.activeVersions == [version, version, version])
         let id = try #require(simulation.send(to: ["r@example.net"]))
-        for (node, build) in [(0, Simulation.previous)] + (0..<3).map({ ($0, Simulation.newer) }) {
+        for (node, build) in [(0, Simulation.previousBuildVersions)]
+            + (0..<3).map({ ($0, Simulation.currentBuildVersions) })
+        {
             simulation.install(build, on: node)
             simulation.run(for: .seconds(8))
             #expect(simulation.activeVersions == [version, version, version])
@@ -72,25 +74,25 @@ struct UpgradeTests {
             #expect(
                 simulation.activeVersions == versions && simulation.violation == nil, sourceLocation: sourceLocation)
         }
-        for node in 0..<2 { simulation.install(Simulation.newer, on: node, mayFinalizeItself: true) }
-        for build in [Simulation.previous, Simulation.newer] {
+        for node in 0..<2 { simulation.install(Simulation.currentBuildVersions, on: node, mayFinalizeItself: true) }
+        for build in [Simulation.previousBuildVersions, Simulation.currentBuildVersions] {
             simulation.install(build, on: 2)
             expect([1, 1, 1])
         }
         simulation.kill(0)
         expect([nil, 1, 1])
-        simulation.install(Simulation.newer, on: 2, mayFinalizeItself: true)
+        simulation.install(Simulation.currentBuildVersions, on: 2, mayFinalizeItself: true)
         expect([nil, 1, 1])
         simulation.start(0)
         expect([3, 3, 3])
-        simulation.install(Simulation.previous, on: 1)
+        simulation.install(Simulation.previousBuildVersions, on: 1)
         expect([3, 3, 3])
     }
 
     @Test("finalizing costs no node its journals")
     func quietly() throws {
         let simulation = simulation()
-        for node in 0..<3 { simulation.install(Simulation.newer, on: node) }
+        for node in 0..<3 { simulation.install(Simulation.currentBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
         let takeovers = simulation.totals.takeovers
         #expect(simulation.finalize(at: 0) == nil)
@@ -103,7 +105,7 @@ struct UpgradeTests {
     func dead() {
         let simulation = simulation()
         simulation.kill(2)
-        for node in 0..<2 { simulation.install(Simulation.newer, on: node) }
+        for node in 0..<2 { simulation.install(Simulation.currentBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
         #expect(simulation.finalize(at: 0)?.contains("upgrade it first, or remove it: baton node forget c") == true)
         simulation.forget("c", at: 1)
@@ -116,7 +118,7 @@ struct UpgradeTests {
     @Test("who was away when it was finalized learns it, before anything new is sent to him")
     func away() {
         let simulation = simulation()
-        for node in 0..<3 { simulation.install(Simulation.newer, on: node) }
+        for node in 0..<3 { simulation.install(Simulation.currentBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
         simulation.kill(2)
         simulation.run(for: .seconds(3))
@@ -131,19 +133,19 @@ struct UpgradeTests {
     @Test("an older build that comes back after it was finalized is spoken to by nobody, until it is upgraded")
     func older() throws {
         let simulation = simulation()
-        for node in 0..<3 { simulation.install(Simulation.newer, on: node) }
+        for node in 0..<3 { simulation.install(Simulation.currentBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
         simulation.kill(2)
         simulation.run(for: .seconds(3))
         #expect(simulation.finalize(at: 0) == nil)
         simulation.run(for: .seconds(3))
-        simulation.install(Simulation.older, on: 2)
+        simulation.install(Simulation.oldestBuildVersions, on: 2)
         simulation.start(2)
         simulation.run(for: .seconds(5))
         #expect(simulation.activeVersions == [4, 4, 1])
         #expect(simulation.status(of: 2)?.peers.contains { $0.isAlive } == false)
         let id = try #require(simulation.send(to: ["r@example.net"]))
-        simulation.install(Simulation.newer, on: 2)
+        simulation.install(Simulation.currentBuildVersions, on: 2)
         simulation.run(for: .seconds(10))
         #expect(simulation.activeVersions == [4, 4, 4] && simulation.deliveries(of: id) == 1)
         #expect(simulation.violation == nil)
@@ -160,7 +162,7 @@ struct UpgradeTests {
         var upgrades = 0
         for seed in 1...6 as ClosedRange<UInt64> {
             var plan = Plan(seed: seed, nodes: 3)
-            plan.isMixed = true
+            plan.hasMixedVersions = true
             let simulation = Simulation(plan)
             simulation.run()
             #expect(simulation.violation == nil, "seed \(seed)")

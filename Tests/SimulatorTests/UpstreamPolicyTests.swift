@@ -29,7 +29,7 @@ struct UpstreamPolicyTests {
     @Test("bouncing suppressed recipients loses no mail under faults", arguments: UInt64(1)...12)
     func suppressions(seed: UInt64) {
         var plan = Plan(seed: seed, nodes: seed % 2 == 0 ? 3 : 1)
-        plan.deadRecipients = 0.5
+        plan.deadRecipientFraction = 0.5
         plan.reusesAddresses = true
         let simulation = Simulation(plan)
         simulation.run()

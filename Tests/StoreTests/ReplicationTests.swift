@@ -50,7 +50,7 @@ private struct Simulation {
         guard !down.contains(name), var replica = replicas[name] else { return }
         try work(&replica, now(name))
         network += replica.outbox.map { ($0.message.encoded, name, $0.peer) }
-        (replica.outbox, replica.changed) = ([], [])
+        (replica.outbox, replica.changedEntries) = ([], [])
         replicas[name] = replica
         for write in unacknowledged where write.node == name && replica.replication.isHeldByMajority(write.position) {
             for entry in write.entries {
@@ -102,7 +102,7 @@ private struct Simulation {
         var write: (node: String, position: Int64, entries: [StoreEntry])?
         try run(name) { replica, now in
             let position = try replica.commit(entries, .write, at: now)
-            write = (name, position, replica.changed)
+            write = (name, position, replica.changedEntries)
         }
         if let write { unacknowledged.append(write) }
     }
@@ -131,7 +131,7 @@ private struct Simulation {
     mutating func heal() throws {
         down = []
         for _ in 0..<3 {
-            elapsed += Replication.retry
+            elapsed += Replication.retryInterval
             for name in names { try tick(name) }
             for name in names where barriers.contains(where: { $0.node == name }) { try beginBarrier(at: name) }
             var budget = 100_000
@@ -169,7 +169,7 @@ struct ReplicationTests {
             let (expected, now) = (try simulation.contents(of: "a"), simulation.now("a").wall)
             for (name, replica) in simulation.replicas {
                 #expect(try simulation.contents(of: name) == expected, "seed \(seed), node \(name)")
-                #expect(replica.replication.caughtUp.count == simulation.names.count - 1, "seed \(seed)")
+                #expect(replica.replication.caughtUpPeers.count == simulation.names.count - 1, "seed \(seed)")
                 let count = try replica.file.counts(at: now).values.reduce(0, +)
                 #expect(count == expected.count { $0.isVisible(at: now) }, "seed \(seed)")
             }
@@ -186,11 +186,12 @@ struct ReplicationTests {
         var replication = Replication(session: 1, log: LogState())
         let (middle, now) = (LogMark(session: 2, position: 5), Instant(nanoseconds: 0))
         let page = StorePage(
-            after: LogMark(), requester: 1, sender: 2, through: 5, head: LogMark(session: 2, position: 9), entries: [])
+            after: LogMark(), requesterSession: 1, senderSession: 2, endPosition: 5,
+            head: LogMark(session: 2, position: 9), entries: [])
         _ = replication.tick(peers: ["b"])
         _ = replication.handleAppliedPage(page, from: "b", LogState(cursors: ["b": middle]), at: now)
         _ = replication.handleMessage(.status(head: middle, held: LogMark()), from: "b", at: now)
-        #expect(replication.caughtUp.isEmpty)
+        #expect(replication.caughtUpPeers.isEmpty)
     }
 
     @Test("a write takes four messages for each peer, and a peer passes it on at its next tick")
@@ -260,11 +261,11 @@ struct ReplicationTests {
     func largeValues() throws {
         var simulation = try Simulation(seed: 1)
         let entries = (0..<3).map {
-            StoreEntry(collection: "x", key: "\($0)", value: [UInt8](repeating: $0, count: StoreEntry.maximumValue))
+            StoreEntry(collection: "x", key: "\($0)", value: [UInt8](repeating: $0, count: StoreEntry.maximumValueSize))
         }
         try simulation.run("a") { try $0.commit(entries, .write, at: $1) }
         while !simulation.network.isEmpty {
-            #expect(simulation.network[0].bytes.count < StoreEntry.maximumValue + 200)
+            #expect(simulation.network[0].bytes.count < StoreEntry.maximumValueSize + 200)
             try simulation.deliver(0)
         }
         #expect(try simulation.contents(of: "c").map(\.value) == entries.map(\.value))
@@ -275,7 +276,8 @@ struct ReplicationTests {
         var random = SeededRandom(seed: 1)
         let entry = StoreEntry(collection: "x", key: "ü", value: [1, 2], expiry: WallTime(milliseconds: 7))
         let mark = LogMark(session: -3, position: 9)
-        let page = StorePage(after: mark, requester: 1, sender: 2, through: 10, head: mark, entries: [entry, entry])
+        let page = StorePage(
+            after: mark, requesterSession: 1, senderSession: 2, endPosition: 10, head: mark, entries: [entry, entry])
         for message in [StoreMessage.page(page), .status(head: mark, held: LogMark()), .fetch(after: mark, session: 4)]
         {
             #expect(try StoreMessage(message.encoded) == message)

@@ -24,7 +24,7 @@ struct TestStore {
     init(_ directory: String, peers: Set<String> = []) {
         store = Store(
             directory: directory, peers: peers,
-            Store.Environment(now: { TestStore.now }, send: { _, _ in }, changed: { _ in }, failed: { _ in }))
+            Store.Environment(now: { TestStore.now }, send: { _, _ in }, onChange: { _ in }, onFailure: { _ in }))
     }
 
     static func entries(_ numbers: Range<Int>) -> [StoreEntry] {
@@ -46,7 +46,7 @@ struct StoreTests {
         let test = TestStore(folder.path, peers: ["b", "c"])
         defer { test.store.stop() }
         let long = StoreEntry(
-            collection: "x", key: "long", value: .init(repeating: 1, count: StoreEntry.maximumValue + 1))
+            collection: "x", key: "long", value: .init(repeating: 1, count: StoreEntry.maximumValueSize + 1))
         let refused = await test.store.write(TestStore.entries(0..<3) + [long], within: .zero)
         #expect(refused == .failure(.invalid("a value can have at most 1048576 bytes, got 1048577")))
         #expect(await test.count() == .success(0))
@@ -116,10 +116,10 @@ struct StoreTests {
         defer { test.store.stop() }
         let before = await test.count()
         #expect(throws: DatabaseError.self) { try before.get() }
-        for _ in 0..<10_000 where test.store.status.damaged.first?.hasSuffix(".damaged") != true {
+        for _ in 0..<10_000 where test.store.status.damagedFiles.first?.hasSuffix(".damaged") != true {
             await test.store.tick(peers: [])
         }
-        #expect(test.store.status.damaged == ["\(folder.path)/1790000000000.damaged"])
+        #expect(test.store.status.damagedFiles == ["\(folder.path)/1790000000000.damaged"])
         #expect(kept.contains(try await test.count().get()))
     }
 }

@@ -101,22 +101,24 @@ struct TrackingTests {
 
     @Test("links in plain text end before punctuation and unmatched brackets")
     func plainText() {
-        let text = tracked("(see http://a/b_(c)), or <https://d/e>.", type: "text/plain") { $0.clicksInText = true }
+        let text = tracked("(see http://a/b_(c)), or <https://d/e>.", type: "text/plain") {
+            $0.tracksClicksInText = true
+        }
         #expect(text == "(see https://t/c/http://a/b_(c)), or <https://t/c/https://d/e>.")
     }
 
     @Test("the pixel goes last, but first in mail that Gmail would clip")
     func pixel() {
-        #expect(tracked("<body>x</body>") { $0.opens = true }.hasPrefix("<body>x<img"))
+        #expect(tracked("<body>x</body>") { $0.tracksOpens = true }.hasPrefix("<body>x<img"))
         let long = String(repeating: "<p>filler</p>\r\n", count: 10_000)
-        #expect(tracked("<body>\(long)</body>") { $0.opens = true }.hasPrefix("<body><img"))
-        #expect(tracked("<!DOCTYPE html>\(long)") { $0.opens = true }.hasPrefix("<!DOCTYPE html><img"))
+        #expect(tracked("<body>\(long)</body>") { $0.tracksOpens = true }.hasPrefix("<body><img"))
+        #expect(tracked("<!DOCTYPE html>\(long)") { $0.tracksOpens = true }.hasPrefix("<!DOCTYPE html><img"))
     }
 
     @Test("Postmark's placeholder is a URL inside a tag and a link outside, and is never tracked")
     func placeholders() {
         let html = tracked("<a href=\"{{{ pm:unsubscribe }}}\">x</a>{{{pm:unsubscribe}}}") {
-            $0.clicksInHTML = true
+            $0.tracksClicksInHTML = true
             $0.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["pm:unsubscribe"], footer: .init())
         }
         #expect(html == "<a href=\"https://t/u/l\">x</a><a href=\"https://t/u/l\">Unsubscribe</a>")
@@ -142,7 +144,7 @@ struct TrackingTests {
         let message = Array("Content-Type: text/html\r\nContent-Transfer-Encoding: \(encoding)\r\n\r\n".utf8) + encoded
         let size = 10_007
         var (plan, result) = (TrackingPlan(), [UInt8]())
-        (plan.opens, plan.clicksInHTML) = (true, true)
+        (plan.tracksOpens, plan.tracksClicksInHTML) = (true, true)
         plan.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["[leave]"], footer: .init())
         let pieces = RawMessage(pieceCount: message.count / size + 1) {
             Array(message.dropFirst($0 * size).prefix(size))
@@ -163,7 +165,7 @@ struct TrackingTests {
         let line = "http://a/ " + String(repeating: "x", count: 500) + "\r\n"
         let body = String(repeating: line, count: 2000) + String(repeating: "[leave]\r\n", count: 101)
         let text = tracked(body, type: "text/plain") {
-            $0.clicksInText = true
+            $0.tracksClicksInText = true
             $0.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["[leave]"], footer: .init())
         }
         let counts = ["https://t/c/", "https://t/u/l", "[leave]", "Unsubscribe"].map {
@@ -188,7 +190,7 @@ struct TrackingTests {
         let body = String(repeating: piece + "\r\n", count: scaled(500, full: 100_000))
         for type in ["text/html", "text/plain"] {
             let result = tracked(body, type: type) {
-                ($0.opens, $0.clicksInHTML, $0.clicksInText) = (true, true, true)
+                ($0.tracksOpens, $0.tracksClicksInHTML, $0.tracksClicksInText) = (true, true, true)
                 $0.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["pm:unsubscribe"], footer: .init())
             }
             #expect(result.utf8.count < body.utf8.count + 100_000)

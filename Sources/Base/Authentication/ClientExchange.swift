@@ -28,7 +28,9 @@ package final class ClientExchange: @unchecked Sendable {
             token = Data("user=\(user)\u{1}auth=Bearer \(secret)\u{1}\u{1}".utf8).base64EncodedString()
             return
         }
-        guard let made = SASLSession(.client, mechanism.rawValue, provide: { _, _ in false }) else { return nil }
+        guard let made = SASLSession(.client, mechanism.rawValue, propertyProvider: { _, _ in false }) else {
+            return nil
+        }
         session = made
         session?[GSASL_AUTHID] = user
         session?[GSASL_PASSWORD] = secret
@@ -41,7 +43,7 @@ package final class ClientExchange: @unchecked Sendable {
     /// password.
     ///
     /// - Parameter challenge: Nil for the initial response.
-    package func answer(_ challenge: String?) -> String? {
+    package func respond(_ challenge: String?) -> String? {
         guard let session else {
             // A second challenge explains why the token was rejected. An empty response makes the server send its error
             // reply.
@@ -49,7 +51,7 @@ package final class ClientExchange: @unchecked Sendable {
             defer { token = "" }
             return token
         }
-        guard mechanism != .scramSHA256 || isAffordable(challenge) else { return nil }
+        guard mechanism != .scramSHA256 || hasAcceptableIterationCount(challenge) else { return nil }
         // LOGIN's two challenges are always the same, and some servers send them as plain text instead of base64.
         let isPlainText = mechanism == .login && challenge.map { Data(base64Encoded: $0) == nil } ?? false
         switch session.step(isPlainText ? "Og==" : challenge) {
@@ -62,7 +64,7 @@ package final class ClientExchange: @unchecked Sendable {
     }
 
     /// Whether the server's SCRAM iteration count is acceptable. A hostile server could demand hours of computation.
-    private func isAffordable(_ challenge: String?) -> Bool {
+    private func hasAcceptableIterationCount(_ challenge: String?) -> Bool {
         guard let challenge, let text = Data(base64Encoded: challenge) else { return true }
         let fields = text.split(separator: UInt8(ascii: ","))
         guard let count = fields.first(where: { $0.starts(with: "i=".utf8) }) else { return true }

@@ -10,15 +10,15 @@ package struct FailedLogins: Sendable {
     package static let maximumGuesses = 10
     package static let window = Duration.minutes(10)
     private static let firstDelay = Duration.milliseconds(250)
-    private static let longestDelay = Duration.seconds(8)
+    private static let maximumDelay = Duration.seconds(8)
     /// The limit on tracked addresses. Against more addresses, per-address delays are useless, so all records are then cleared.
     static let maximumAddresses = 10_000
 
     private struct Record: Sendable {
-        var began: Instant
-        var failures = 0
+        var windowStart: Instant
+        var failureCount = 0
         /// How often each guess was made.
-        var guesses: [Int: Int] = [:]
+        var countsByGuess: [Int: Int] = [:]
     }
 
     private var records: [String: Record] = [:]
@@ -28,28 +28,29 @@ package struct FailedLogins: Sendable {
     var addressCount: Int { records.count }
 
     /// Whether this guess was made `maximumGuesses` times in the address's current window.
-    package func isExhausted(_ guess: Int, from address: String, at now: Instant) -> Bool {
-        guard let record = records[address], now - record.began < FailedLogins.window else { return false }
-        return record.guesses[guess, default: 0] >= FailedLogins.maximumGuesses
+    package func hasReachedGuessLimit(_ guess: Int, from address: String, at now: Instant) -> Bool {
+        guard let record = records[address], now - record.windowStart < FailedLogins.window else { return false }
+        return record.countsByGuess[guess, default: 0] >= FailedLogins.maximumGuesses
     }
 
     /// Records a failed login.
     ///
     /// - Parameter guess: A hash of the user name and password, to recognise a repeated attempt.
     /// - Returns: How long to delay the reply, and whether the address is now banned.
-    package mutating func failed(from address: String, guess: Int, at now: Instant) -> (delay: Duration, isBanned: Bool)
-    {
+    package mutating func recordFailure(from address: String, guess: Int, at now: Instant) -> (
+        delay: Duration, isBanned: Bool
+    ) {
         if records[address] == nil, records.count >= FailedLogins.maximumAddresses {
-            records = records.filter { now - $0.value.began < FailedLogins.window }
+            records = records.filter { now - $0.value.windowStart < FailedLogins.window }
             if records.count >= FailedLogins.maximumAddresses { records = [:] }
         }
-        var record = records[address] ?? Record(began: now)
-        if now - record.began >= FailedLogins.window { record = Record(began: now) }
-        record.failures += 1
-        record.guesses[guess, default: 0] += 1
-        let isBanned = record.guesses.count >= FailedLogins.maximumGuesses
+        var record = records[address] ?? Record(windowStart: now)
+        if now - record.windowStart >= FailedLogins.window { record = Record(windowStart: now) }
+        record.failureCount += 1
+        record.countsByGuess[guess, default: 0] += 1
+        let isBanned = record.countsByGuess.count >= FailedLogins.maximumGuesses
         records[address] = isBanned ? nil : record
-        let delay = FailedLogins.firstDelay * (1 << min(record.failures - 1, 10))
-        return (min(delay, FailedLogins.longestDelay), isBanned)
+        let delay = FailedLogins.firstDelay * (1 << min(record.failureCount - 1, 10))
+        return (min(delay, FailedLogins.maximumDelay), isBanned)
     }
 }

@@ -2,7 +2,7 @@ package import Primitives
 
 /// Counts each user's mail in the last hour, to enforce cluster-wide limits per user.
 ///
-/// All nodes pick the same live node to count for a user (`counter`), which makes the limit exact. Every node gossips
+/// All nodes pick the same live node to count for a user (`countingNode`), which makes the limit exact. Every node gossips
 /// all the counts that it knows, and merges by taking the maximum, so another node can continue when the counting node
 /// dies or restarts. Two nodes may count at once in the moments when the nodes disagree about who is alive.
 ///
@@ -42,30 +42,30 @@ package struct HourlyUse: Sendable {
     private struct Entry: Sendable {
         /// The clock hour that `present` counts, in hours since 1970.
         var hour: Int64
-        var current = Count()
-        var past = Count()
+        var currentHourCount = Count()
+        var previousHourCount = Count()
 
-        mutating func turn(to now: Int64) {
+        mutating func advanceHour(to now: Int64) {
             guard now != hour else { return }
-            past = now == hour + 1 ? current : Count()
-            current = Count()
+            previousHourCount = now == hour + 1 ? currentHourCount : Count()
+            currentHourCount = Count()
             hour = now
         }
     }
 
-    package static let key = "users/use"
+    package static let gossipKey = "users/use"
     /// The size limit of the encoded counts, which gossip carries as one value.
     private static let maximumBytes = 24 << 10
     /// The limit on users in the gossip record. The users with the least mail are omitted, but the node that counts for such a user
     /// keeps the count.
     private static let maximumPublishedUsers = 1000
-    private static let hour: Int64 = 3_600_000
+    private static let millisecondsPerHour: Int64 = 3_600_000
 
     private var entries: [String: Entry] = [:]
 
     package init() {}
 
-    package static func counter<Node: Comparable>(of user: String, among living: [Node]) -> Node? {
+    package static func countingNode<Node: Comparable>(of user: String, among living: [Node]) -> Node? {
         var checksum = CRC32C()
         checksum.update(Array(user.utf8))
         return living.isEmpty ? nil : living.sorted()[Int(checksum.value) % living.count]
@@ -75,24 +75,27 @@ package struct HourlyUse: Sendable {
     package mutating func reserve(
         _ user: String, messages: Int = 1, recipients: Int, _ limits: Limits, at now: WallTime
     ) -> Reservation {
-        let taken = ask(user, messages: messages, recipients: recipients, limits, at: now)
+        let taken = checkLimits(user, messages: messages, recipients: recipients, limits, at: now)
         if taken == .granted {
-            entries[user, default: Entry(hour: now.hour)].turn(to: now.hour)
-            entries[user]?.current.messages += messages
-            entries[user]?.current.recipients += recipients
+            entries[user, default: Entry(hour: now.hoursSinceEpoch)].advanceHour(to: now.hoursSinceEpoch)
+            entries[user]?.currentHourCount.messages += messages
+            entries[user]?.currentHourCount.recipients += recipients
         }
         return taken
     }
 
     /// Like `reserve`, but only checks the limits against this node's counts, and adds nothing to them.
-    package func ask(
+    package func checkLimits(
         _ user: String, messages: Int = 1, recipients: Int, _ limits: Limits, at now: WallTime
     ) -> Reservation {
-        var entry = entries[user] ?? Entry(hour: now.hour)
-        entry.turn(to: now.hour)
+        var entry = entries[user] ?? Entry(hour: now.hoursSinceEpoch)
+        entry.advanceHour(to: now.hoursSinceEpoch)
         let waits = [
-            HourlyUse.wait(messages, limits.messages, entry.current.messages, entry.past.messages, at: now),
-            HourlyUse.wait(recipients, limits.recipients, entry.current.recipients, entry.past.recipients, at: now),
+            HourlyUse.timeUntilAvailable(
+                messages, limits.messages, entry.currentHourCount.messages, entry.previousHourCount.messages, at: now),
+            HourlyUse.timeUntilAvailable(
+                recipients, limits.recipients, entry.currentHourCount.recipients, entry.previousHourCount.recipients,
+                at: now),
         ]
         guard let longest = waits.max(), longest > .zero else { return .granted }
         return longest > .hours(2) ? .never : .wait(longest)
@@ -100,36 +103,40 @@ package struct HourlyUse: Sendable {
 
     /// The time until `present + past × overlap + amount` is within the limit, where overlap is the fraction of the
     /// previous hour that lies within the last 60 minutes.
-    private static func wait(_ amount: Int, _ limit: Int?, _ current: Int, _ past: Int, at now: WallTime) -> Duration {
+    private static func timeUntilAvailable(_ amount: Int, _ limit: Int?, _ current: Int, _ past: Int, at now: WallTime)
+        -> Duration
+    {
         guard let limit else { return .zero }
         guard amount <= limit else { return .days(1) }
-        let gone = Double(now.milliseconds - now.hour * hour) / Double(hour)
+        let gone = Double(now.milliseconds - now.hoursSinceEpoch * millisecondsPerHour) / Double(millisecondsPerHour)
         let free = Double(limit - amount)
         if Double(current) + Double(past) * (1 - gone) <= free { return .zero }
         let at = Double(current) <= free ? 1 - (free - Double(current)) / Double(past) : 2 - free / Double(current)
-        return max(.seconds(1), .milliseconds(Int64(((at - gone) * Double(hour)).rounded())))
+        return max(.seconds(1), .milliseconds(Int64(((at - gone) * Double(millisecondsPerHour)).rounded())))
     }
 
     // MARK: Between nodes
 
     /// Encodes the known counts as the value of the gossip record.
-    package mutating func publish(at now: WallTime) -> [UInt8] {
-        entries = entries.filter { now.hour - $0.value.hour <= 1 }
+    package mutating func encodeForGossip(at now: WallTime) -> [UInt8] {
+        entries = entries.filter { now.hoursSinceEpoch - $0.value.hour <= 1 }
         // Select the busiest users by a rising threshold, because sorting very many would stall the event loop.
         var busiest = entries
         var floor = 1
         while busiest.count > HourlyUse.maximumPublishedUsers {
-            busiest = busiest.filter { $0.value.current.messages + $0.value.past.messages > floor }
+            busiest = busiest.filter {
+                $0.value.currentHourCount.messages + $0.value.previousHourCount.messages > floor
+            }
             floor *= 2
         }
         var writer = ByteWriter()
         for (user, entry) in busiest.sorted(by: { $0.key < $1.key }) {
             guard writer.bytes.count + user.utf8.count + 48 < HourlyUse.maximumBytes else { break }
             writer.writeString(user)
-            writer.writeVariable(UInt64(max(0, entry.hour)))
-            for count in [entry.current, entry.past] {
-                writer.writeVariable(UInt64(count.messages))
-                writer.writeVariable(UInt64(count.recipients))
+            writer.writeVarint(UInt64(max(0, entry.hour)))
+            for count in [entry.currentHourCount, entry.previousHourCount] {
+                writer.writeVarint(UInt64(count.messages))
+                writer.writeVarint(UInt64(count.recipients))
             }
         }
         return writer.bytes
@@ -137,36 +144,38 @@ package struct HourlyUse: Sendable {
 
     /// Merges another node's counts, up to the first malformed entry. The rest is skipped because its entries cannot be
     /// located; gossip repeats all counts, so a later record supplies them.
-    package mutating func absorb(_ bytes: [UInt8], at now: WallTime) {
+    package mutating func mergeGossip(_ bytes: [UInt8], at now: WallTime) {
         var reader = ByteReader(bytes)
         while !reader.isAtEnd {
-            guard case (let user, var theirs)? = try? HourlyUse.entry(&reader) else { return }
+            guard case (let user, var theirs)? = try? HourlyUse.readEntry(&reader) else { return }
             // Ignore counts that are expired, or that lie in the future because the peer's clock is wrong.
-            guard (0...1).contains(now.hour - theirs.hour) else { continue }
-            theirs.turn(to: now.hour)
-            var mine = entries[user] ?? Entry(hour: now.hour)
-            mine.turn(to: now.hour)
-            mine.current.raise(to: theirs.current)
-            mine.past.raise(to: theirs.past)
+            guard (0...1).contains(now.hoursSinceEpoch - theirs.hour) else { continue }
+            theirs.advanceHour(to: now.hoursSinceEpoch)
+            var mine = entries[user] ?? Entry(hour: now.hoursSinceEpoch)
+            mine.advanceHour(to: now.hoursSinceEpoch)
+            mine.currentHourCount.raise(to: theirs.currentHourCount)
+            mine.previousHourCount.raise(to: theirs.previousHourCount)
             entries[user] = mine
         }
     }
 
-    private static func entry(_ reader: inout ByteReader) throws(MalformedBytes) -> (user: String, Entry) {
+    private static func readEntry(_ reader: inout ByteReader) throws(MalformedBytes) -> (user: String, Entry) {
         let user = try reader.readText()
-        let hour = Int64(clamping: try reader.readVariable())
-        return (user, Entry(hour: hour, current: try count(&reader), past: try count(&reader)))
+        let hour = Int64(clamping: try reader.readVarint())
+        return (
+            user, Entry(hour: hour, currentHourCount: try readCount(&reader), previousHourCount: try readCount(&reader))
+        )
     }
 
-    private static func count(_ reader: inout ByteReader) throws(MalformedBytes) -> Count {
+    private static func readCount(_ reader: inout ByteReader) throws(MalformedBytes) -> Count {
         // Cap the numbers, so that their sums cannot overflow.
         func number(_ reader: inout ByteReader) throws(MalformedBytes) -> Int {
-            Int(min(try reader.readVariable(), 1_000_000_000_000))
+            Int(min(try reader.readVarint(), 1_000_000_000_000))
         }
         return Count(messages: try number(&reader), recipients: try number(&reader))
     }
 }
 
 extension WallTime {
-    fileprivate var hour: Int64 { milliseconds / 3_600_000 }
+    fileprivate var hoursSinceEpoch: Int64 { milliseconds / 3_600_000 }
 }

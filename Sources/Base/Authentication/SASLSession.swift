@@ -13,7 +13,7 @@ private final class SASLLibrary: @unchecked Sendable {
         context = gsasl_init(&made) == 0 ? made : nil
         gsasl_callback_set(context) { _, session, property in
             guard let hook = gsasl_session_hook_get(session) else { return Int32(GSASL_NO_CALLBACK.rawValue) }
-            return Unmanaged<SASLSession>.fromOpaque(hook).takeUnretainedValue().answer(property)
+            return Unmanaged<SASLSession>.fromOpaque(hook).takeUnretainedValue().handlePropertyRequest(property)
         }
     }
 }
@@ -32,10 +32,10 @@ final class SASLSession {
 
     private let pointer: OpaquePointer
     /// The library's callback. It sets a missing property or validates credentials, and returns whether it succeeded.
-    private let provide: (SASLSession, Gsasl_property) -> Bool
+    private let propertyProvider: (SASLSession, Gsasl_property) -> Bool
 
     /// Returns nil if the library does not support the mechanism.
-    init?(_ side: Side, _ mechanism: String, provide: @escaping (SASLSession, Gsasl_property) -> Bool) {
+    init?(_ side: Side, _ mechanism: String, propertyProvider: @escaping (SASLSession, Gsasl_property) -> Bool) {
         var made: OpaquePointer?
         guard let context = SASLLibrary.shared.context else { return nil }
         let result =
@@ -43,7 +43,7 @@ final class SASLSession {
             ? gsasl_client_start(context, mechanism, &made) : gsasl_server_start(context, mechanism, &made)
         guard result == 0, let made else { return nil }
         pointer = made
-        self.provide = provide
+        self.propertyProvider = propertyProvider
         gsasl_session_hook_set(made, Unmanaged.passUnretained(self).toOpaque())
     }
 
@@ -54,8 +54,8 @@ final class SASLSession {
         set { _ = gsasl_property_set(pointer, property, newValue) }
     }
 
-    fileprivate func answer(_ property: Gsasl_property) -> Int32 {
-        Int32(provide(self, property) ? GSASL_OK.rawValue : GSASL_NO_CALLBACK.rawValue)
+    fileprivate func handlePropertyRequest(_ property: Gsasl_property) -> Int32 {
+        Int32(propertyProvider(self, property) ? GSASL_OK.rawValue : GSASL_NO_CALLBACK.rawValue)
     }
 
     /// - Parameter input: The peer's last message; nil if it has not sent one yet.

@@ -28,17 +28,17 @@ package final class ServerExchange {
 
     private let mechanism: Mechanism
     private let session: SASLSession
-    private var steps = 0
+    private var stepCount = 0
     private let alternatives: (String) -> [StoredPassword]
     /// SCRAM's first two messages, in the form from which the client's proof is computed (RFC 5802 §3).
     private var transcript: [UInt8] = []
     /// The password that the client's SCRAM proof matched, if it is among those that `alternatives` returned.
-    package private(set) var alternative: StoredPassword?
+    package private(set) var matchedPassword: StoredPassword?
 
     /// - Parameters:
     ///   - binding: The TLS channel binding, `tls-exporter` or `tls-unique`. For mechanisms without `-PLUS`, it detects
     ///     an attacker who removed `-PLUS` from the offered mechanisms (RFC 5802 §6).
-    ///   - passwords: Returns a user's stored password, or a `Decoy` one if the user does not exist.
+    ///   - passwords: Returns a user's stored password, or a decoy if the user does not exist.
     ///   - alternatives: Returns all passwords of a user. They must have the same salt, because SCRAM announces only one.
     package init?(
         _ mechanism: Mechanism, binding: (type: String, data: [UInt8])? = nil,
@@ -51,7 +51,7 @@ package final class ServerExchange {
             case GSASL_VALIDATE_SIMPLE: return true
             case GSASL_SCRAM_ITER, GSASL_SCRAM_SALT, GSASL_SCRAM_SERVERKEY, GSASL_SCRAM_STOREDKEY:
                 guard let user = session[GSASL_AUTHID] else { return false }
-                session.use(passwords(user))
+                session.setSCRAMProperties(passwords(user))
                 return true
             default: return false
             }
@@ -66,12 +66,12 @@ package final class ServerExchange {
 
     /// - Parameter answer: The client's response; nil if the AUTH command had no initial response.
     package func step(_ answer: String?) -> Step {
-        if mechanism == .login, steps == 0, let answer {
+        if mechanism == .login, stepCount == 0, let answer {
             // The initial response is the user name, so skip the challenge that asks for it.
-            _ = ask(nil)
-            return ask(answer)
+            _ = advanceSession(nil)
+            return advanceSession(answer)
         }
-        return ask(answer)
+        return advanceSession(answer)
     }
 
     /// Finds which of the user's passwords matches the client's proof, because GNU SASL can verify against only one.
@@ -79,20 +79,20 @@ package final class ServerExchange {
         guard let user = session[GSASL_AUTHID], let comma = final.lastIndex(of: 0x2c),
             let proof = Data(base64Encoded: Data(final[comma...].dropFirst(",p=".count)))
         else { return }
-        alternative = alternatives(user).first {
+        matchedPassword = alternatives(user).first {
             let signature = hmacSHA256(key: $0.storedKey, transcript + final[..<comma])
             return constantTimeEqual(SHA256.hash(zip(proof, signature).map { $0 ^ $1 }), $0.storedKey)
         }
-        if let alternative { session.use(alternative) }
+        if let matchedPassword { session.setSCRAMProperties(matchedPassword) }
     }
 
-    private func ask(_ answer: String?) -> Step {
+    private func advanceSession(_ answer: String?) -> Step {
         func bytes(_ base64: String?) -> [UInt8] { Array(Data(base64Encoded: base64 ?? "") ?? Data()) }
-        steps += 1
+        stepCount += 1
         if !transcript.isEmpty { selectPassword(for: bytes(answer)) }
         switch session.step(answer) {
         // Some clients expect exactly "Username:" and "Password:".
-        case .more where mechanism == .login: return .challenge(steps == 1 ? "VXNlcm5hbWU6" : "UGFzc3dvcmQ6")
+        case .more where mechanism == .login: return .challenge(stepCount == 1 ? "VXNlcm5hbWU6" : "UGFzc3dvcmQ6")
         case .more(let challenge):
             let parts = bytes(answer).split(separator: 0x2c, maxSplits: 2, omittingEmptySubsequences: false)
             if parts.count == 3 {
@@ -112,7 +112,7 @@ package final class ServerExchange {
 }
 
 extension SASLSession {
-    fileprivate func use(_ stored: StoredPassword) {
+    fileprivate func setSCRAMProperties(_ stored: StoredPassword) {
         self[GSASL_SCRAM_ITER] = String(stored.iterations)
         self[GSASL_SCRAM_SALT] = Data(stored.salt).base64EncodedString()
         self[GSASL_SCRAM_SERVERKEY] = Data(stored.serverKey).base64EncodedString()

@@ -12,9 +12,9 @@ package struct StoredPassword: Hashable, Sendable {
     /// login.
     package static let iterations = 4096...1_000_000
     /// The iteration count for new passwords, which takes about 10 ms of CPU time.
-    package static let usualIterations = 15_000
+    package static let defaultIterations = 15_000
     /// The longest password, in bytes of UTF-8.
-    package static let maximumPassword = 1024
+    package static let maximumPasswordBytes = 1024
     private static let scheme = "SCRAM-SHA-256"
     static let keySize = 32
 
@@ -34,7 +34,7 @@ package struct StoredPassword: Hashable, Sendable {
     /// 4013).
     ///
     /// - Parameter salt: 16 fresh random bytes.
-    package init?(_ password: String, salt: [UInt8], iterations: Int = usualIterations) {
+    package init?(_ password: String, salt: [UInt8], iterations: Int = defaultIterations) {
         guard let keys = Keys(password, salt: salt, iterations: iterations) else { return nil }
         self.init(iterations: iterations, salt: salt, storedKey: keys.stored, serverKey: keys.server)
     }
@@ -75,7 +75,7 @@ package struct StoredPassword: Hashable, Sendable {
         var server = [UInt8](repeating: 0, count: keySize)
 
         init?(_ password: String, salt: [UInt8], iterations: Int) {
-            guard !password.isEmpty, password.utf8.count <= maximumPassword, !password.utf8.contains(0) else {
+            guard !password.isEmpty, password.utf8.count <= maximumPasswordBytes, !password.utf8.contains(0) else {
                 return nil
             }
             var prepared: UnsafeMutablePointer<CChar>?
@@ -107,14 +107,14 @@ package struct StoredPassword: Hashable, Sendable {
 
 /// Makes fake stored passwords for unknown users, so that a login attempt does not reveal whether a user exists. A user name always
 /// gets the same salt, on every node, and its keys match no password.
-package struct Decoy: Hashable, Sendable {
+package struct DecoyPasswordGenerator: Hashable, Sendable {
     private let secret: [UInt8]
     private let iterations: Int
 
     /// - Parameters:
     ///   - secret: Must be the same on all nodes, and should change as rarely as possible.
     ///   - iterations: The iteration count that most real users have.
-    package init(secret: [UInt8], iterations: Int = StoredPassword.usualIterations) {
+    package init(secret: [UInt8], iterations: Int = StoredPassword.defaultIterations) {
         self.secret = secret
         self.iterations = iterations
     }

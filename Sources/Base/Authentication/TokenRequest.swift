@@ -19,10 +19,10 @@ package struct TokenRequest: Sendable {
         package init(_ text: String, isPermanent: Bool) { (self.text, self.isPermanent) = (text, isPermanent) }
     }
 
-    private static let maximumReason = 400
+    private static let maximumReasonLength = 400
     /// The lifetime in seconds that is assumed without `expires_in`. Microsoft's and Google's tokens last about an
     /// hour.
-    private static let usualLifetime = 3600.0
+    private static let defaultLifetimeSeconds = 3600.0
 
     private let clientID: String
     private let clientSecret: String
@@ -45,7 +45,7 @@ package struct TokenRequest: Sendable {
         return Array(pairs.joined(separator: "&").utf8)
     }
 
-    package func grant(status: Int, body: [UInt8]) throws(Failure) -> Grant {
+    package func parseGrant(status: Int, body: [UInt8]) throws(Failure) -> Grant {
         // A body that is not JSON, such as a proxy's HTML error page, is ignored: the error gives only the status.
         let response = try? JSONDecoder().decode(Response.self, from: Data(body))
         guard status == 200, let token = response?.accessToken else {
@@ -57,7 +57,7 @@ package struct TokenRequest: Sendable {
         guard !token.isEmpty, token.utf8.allSatisfy({ $0 >= 0x20 && $0 < 0x7f }) else {
             throw Failure("the access token is empty or not printable ASCII", isPermanent: false)
         }
-        let seconds = response?.expiresIn.flatMap { $0.isFinite ? $0 : nil } ?? TokenRequest.usualLifetime
+        let seconds = response?.expiresIn.flatMap { $0.isFinite ? $0 : nil } ?? TokenRequest.defaultLifetimeSeconds
         return Grant(
             accessToken: token, lifetime: .seconds(min(max(seconds, 1), 86_400)),
             refreshToken: refreshToken == nil || response?.refreshToken == "" ? nil : response?.refreshToken)
@@ -67,7 +67,7 @@ package struct TokenRequest: Sendable {
     private func redacted(_ reason: String) -> String {
         let secrets = [refreshToken, clientSecret].compactMap(\.self).flatMap { [$0, $0.percentEncoded] }
         let text = secrets.filter { !$0.isEmpty }.reduce(reason) { $0.replacing(bytes: $1, with: "[secret]") }
-        return String(String.UnicodeScalarView(text.unicodeScalars.prefix(TokenRequest.maximumReason)))
+        return String(String.UnicodeScalarView(text.unicodeScalars.prefix(TokenRequest.maximumReasonLength)))
             .escapingScalars { $0.isTerminalControl ? " " : nil }
     }
 

@@ -9,13 +9,13 @@ package struct TokenSchedule: Sendable {
 
     /// The minimum time between token requests after rejected logins. If the account is at fault, new tokens are rejected too.
     private static let rejectionInterval = Duration.seconds(10)
-    private static let longestRetry = Duration.seconds(30)
+    private static let maximumRetryDelay = Duration.seconds(30)
 
     package private(set) var nextRequest: Instant
     /// Why the last request failed; nil if it succeeded.
     package private(set) var failure: TokenRequest.Failure?
     private var token: Token?
-    private var failures = 0
+    private var failureCount = 0
     private var lastRejection: Instant?
 
     package init(at now: Instant) { nextRequest = now }
@@ -25,20 +25,20 @@ package struct TokenSchedule: Sendable {
     /// The next token is requested after half of this one's lifetime. That leaves time for retries if the endpoint is down.
     ///
     /// - Parameter start: When the request was sent.
-    package mutating func received(_ grant: TokenRequest.Grant, start: Instant) {
+    package mutating func recordGrant(_ grant: TokenRequest.Grant, start: Instant) {
         token = Token(text: grant.accessToken, expiry: start + grant.lifetime * 0.9)
         nextRequest = start + grant.lifetime / 2
-        (failure, failures) = (nil, 0)
+        (failure, failureCount) = (nil, 0)
     }
 
-    package mutating func failed(_ failure: TokenRequest.Failure, at now: Instant) {
+    package mutating func recordFailure(_ failure: TokenRequest.Failure, at now: Instant) {
         self.failure = failure
-        nextRequest = now + min(.seconds(1 << min(failures, 5)), TokenSchedule.longestRetry)
-        failures += 1
+        nextRequest = now + min(.seconds(1 << min(failureCount, 5)), TokenSchedule.maximumRetryDelay)
+        failureCount += 1
     }
 
     /// Schedules an immediate token request after the upstream rejected this token. The token stays in use until it is replaced.
-    package mutating func rejected(_ text: String, at now: Instant) {
+    package mutating func recordTokenRejection(_ text: String, at now: Instant) {
         guard text == token?.text, lastRejection.map({ now - $0 >= TokenSchedule.rejectionInterval }) ?? true else {
             return
         }

@@ -25,7 +25,7 @@ package struct Activity: @unchecked Sendable {
     }
 
     /// Restores the thread's previous activity.
-    package struct Mark {
+    package struct RestorePoint {
         fileprivate let previous: Activity
 
         package func end() { baton_set_activity(previous.raw) }
@@ -39,13 +39,13 @@ package struct Activity: @unchecked Sendable {
         return marked.kind != nil ? Activity(raw: marked) : ActivityScope.current?.activity ?? Activity()
     }
 
-    /// Marks the thread until `Mark.end`, which must be called before the task next suspends.
-    package func begin() -> Mark {
+    /// Marks the thread until `RestorePoint.end`, which must be called before the task next suspends.
+    package func begin() -> RestorePoint {
         defer { baton_set_activity(raw) }
-        return Mark(previous: Activity(raw: baton_current_activity()))
+        return RestorePoint(previous: Activity(raw: baton_current_activity()))
     }
 
-    package static func begin(_ stage: StaticString, of message: MessageID) -> Mark {
+    package static func begin(_ stage: StaticString, of message: MessageID) -> RestorePoint {
         Activity(.message, message.ulid, stage).begin()
     }
 
@@ -58,7 +58,7 @@ package struct Activity: @unchecked Sendable {
     /// Installs the handler for fatal signals, which appends a record to this file (-1 for none).
     package static func recordCrashes(in file: CInt, version: String) {
         // The signal handler calls this closure. That is safe, because reading a task-local value takes no lock.
-        baton_record_crashes(file, version) { ActivityScope.current?.stored.raw ?? baton_activity() }
+        baton_record_crashes(file, version) { ActivityScope.current?.storedActivity.raw ?? baton_activity() }
     }
 
     /// Gives the calling thread a separate stack for the signal handler, so that a stack overflow is recorded too.
@@ -79,35 +79,37 @@ extension Activity {
 }
 
 /// The activity of a task and of the tasks that it starts.
-// Sendable: `lock` guards `stored` and `client`. Only the signal handler, which must not wait, reads them without it.
+// Sendable: `lock` guards `storedActivity` and `client`. Only the signal handler, which must not wait, reads them without it.
 package final class ActivityScope: @unchecked Sendable {
     @TaskLocal fileprivate static var current: ActivityScope?
-    private static let clientSize = 65
+    private static let clientNameCapacity = 65
 
     private let lock = Mutex(())
-    fileprivate var stored = Activity()
+    fileprivate var storedActivity = Activity()
     /// The client's name as a C string, for the signal handler. It is freed with the scope.
-    private let client = UnsafeMutablePointer<CChar>.allocate(capacity: ActivityScope.clientSize)
+    private let client = UnsafeMutablePointer<CChar>.allocate(capacity: ActivityScope.clientNameCapacity)
 
     package init(_ activity: Activity = Activity(), client: String = "") {
-        self.client.initialize(repeating: 0, count: ActivityScope.clientSize)
-        name(client)
+        self.client.initialize(repeating: 0, count: ActivityScope.clientNameCapacity)
+        setClientName(client)
         self.activity = activity
     }
 
     deinit { client.deallocate() }
 
     package var activity: Activity {
-        get { lock.withLock { _ in stored } }
+        get { lock.withLock { _ in storedActivity } }
         set {
             lock.withLock { _ in
-                stored = newValue
-                stored.raw.client = UnsafePointer(client)
+                storedActivity = newValue
+                storedActivity.raw.client = UnsafePointer(client)
             }
         }
     }
 
-    package func name(_ name: String) { lock.withLock { _ in _ = strncpy(client, name, ActivityScope.clientSize - 1) } }
+    package func setClientName(_ name: String) {
+        lock.withLock { _ in _ = strncpy(client, name, ActivityScope.clientNameCapacity - 1) }
+    }
 
     package func run<Result>(_ work: () async -> Result) async -> Result {
         // Clear the activity afterwards, so that a crash in a task that outlives `work` is not blamed on this item.

@@ -20,7 +20,7 @@ package final class QuarantinedItems: Sendable {
 
     /// Runs `work` with the message as the current activity. Skips it and returns nil if the message is quarantined.
     @discardableResult
-    package func read<Result, Failure>(
+    package func runUnlessQuarantined<Result, Failure>(
         _ message: MessageID?, stage: StaticString, _ work: () throws(Failure) -> Result
     ) throws(Failure) -> Result? {
         guard let message else { return try work() }

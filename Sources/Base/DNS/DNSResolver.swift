@@ -16,12 +16,12 @@ package final class DNSResolver {
     /// The time limit for a lookup. libunbound on its own would retry an unresponsive server for longer.
     package static let timeout = Duration.seconds(20)
     /// The limit on concurrent lookups. Further ones fail at once.
-    package static let maximumQuestions = 4096
+    package static let maximumConcurrentLookups = 4096
 
     private let loop: Loop
     private let context: OpaquePointer
     private var watched: WatchedDescriptor?
-    private var waiting = 0
+    private var pendingLookupCount = 0
 
     package init(_ settings: DNSSettings, on loop: Loop) throws(DNSSettingsError) {
         self.loop = loop
@@ -63,7 +63,7 @@ package final class DNSResolver {
     }
 
     /// Runs `body` with a resolver that has its own loop and an empty cache. Call it from any thread.
-    package static func temporary<Value: Sendable>(
+    package static func withTemporaryResolver<Value: Sendable>(
         _ settings: DNSSettings, _ body: @escaping @Sendable (DNSResolver, Loop) async -> Value
     ) async throws -> Value {
         let loop = try Loop(name: "dns")
@@ -84,11 +84,11 @@ package final class DNSResolver {
 
     /// Looks up the records of one type, following CNAMEs. Returns within `timeout`, and ignores task cancellation.
     package func lookUp(_ name: String, _ type: DNSRecordType) async throws(DNSError) -> DNSAnswer {
-        guard waiting < DNSResolver.maximumQuestions else {
+        guard pendingLookupCount < DNSResolver.maximumConcurrentLookups else {
             throw .failed(name: name, reason: "too many DNS lookups in progress")
         }
-        waiting += 1
-        defer { waiting -= 1 }
+        pendingLookupCount += 1
+        defer { pendingLookupCount -= 1 }
         let query = Query(name, type)
         let result = await withUnsafeContinuation { continuation in
             query.continuation = continuation
@@ -107,7 +107,7 @@ package final class DNSResolver {
             { held, error, result in
                 guard let held else { return }
                 let query = Unmanaged<Query>.fromOpaque(held).takeRetainedValue()
-                query.end(query.read(result, error: error))
+                query.end(query.parseResult(result, error: error))
                 ub_resolve_free(result)
             }, &number)
         guard result == 0 else {
@@ -137,7 +137,7 @@ private final class Query {
 
     func end(_ result: Result) { continuation.take()?.resume(returning: result) }
 
-    func read(_ result: UnsafeMutablePointer<ub_result>?, error: Int32) -> Result {
+    func parseResult(_ result: UnsafeMutablePointer<ub_result>?, error: Int32) -> Result {
         guard error == 0, let result = result?.pointee else {
             return .failure(.failed(name: name, reason: String(cString: ub_strerror(error))))
         }

@@ -69,7 +69,7 @@ struct SPFMacros {
 
 extension IPAddress {
     /// The address's name in a reverse zone or a blocklist (RFC 5782 §2.1, §2.4).
-    package func name(in zone: String) -> String {
+    package func reverseLookupName(in zone: String) -> String {
         (nibbles.split(bytes: ".").reversed() + [zone]).joined(separator: ".")
     }
 

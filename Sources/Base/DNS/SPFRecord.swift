@@ -32,7 +32,7 @@ package struct SPFRecord: Hashable, Sendable {
     package private(set) var redirect: String?
 
     /// Whether a TXT record is an SPF record (§4.5).
-    package static func isOne(_ text: String) -> Bool {
+    package static func isSPFRecord(_ text: String) -> Bool {
         let text = text.lowercased()
         return text == "v=spf1" || text.hasPrefix("v=spf1 ")
     }
@@ -75,14 +75,14 @@ package struct SPFRecord: Hashable, Sendable {
             if case .v4 = range.base { return name == "ip4" ? .ip(range) : nil }
             return name == "ip6" ? .ip(range) : nil
         case "a", "mx":
-            guard let (domain, v4, v6) = target(argument) else { return nil }
+            guard let (domain, v4, v6) = parseDomainAndPrefixLengths(argument) else { return nil }
             return name == "a" ? .a(domain, v4: v4, v6: v6) : .mx(domain, v4: v4, v6: v6)
         default: return nil
         }
     }
 
     /// Parses `:domain/24//64`, in which each part is optional (§5.6).
-    private static func target(_ argument: Substring) -> (domain: String?, v4: Int, v6: Int)? {
+    private static func parseDomainAndPrefixLengths(_ argument: Substring) -> (domain: String?, v4: Int, v6: Int)? {
         let parts = argument.split(separator: "/", omittingEmptySubsequences: false)
         let lengths: (Substring?, Substring?)
         switch parts.count {

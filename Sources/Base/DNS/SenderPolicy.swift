@@ -16,7 +16,7 @@ package struct SenderPolicy {
         /// The SPF term that determined the result, or a description of the error.
         package var reason: String
         /// The number of terms that needed a DNS lookup. Receivers allow at most ten (§4.6.4).
-        package var lookups: Int
+        package var lookupCount: Int
     }
 
     package typealias LookUp = (String, DNSRecordType) async throws(DNSError) -> DNSAnswer
@@ -24,7 +24,7 @@ package struct SenderPolicy {
     package static let maximumLookups = 10
     private static let maximumVoidLookups = 2
     /// The limit on MX hosts for one `mx` mechanism.
-    private static let maximumExchanges = 10
+    private static let maximumMXHosts = 10
 
     private enum EvaluationError: Error {
         case temporary(String)
@@ -32,8 +32,8 @@ package struct SenderPolicy {
     }
 
     private let lookUp: LookUp
-    private var lookups = 0
-    private var voidLookups = 0
+    private var lookupCount = 0
+    private var voidLookupCount = 0
 
     package init(_ lookUp: @escaping LookUp) { self.lookUp = lookUp }
 
@@ -41,31 +41,33 @@ package struct SenderPolicy {
     package mutating func check(
         _ address: IPAddress, for domain: String, sender: String? = nil, helo: String? = nil
     ) async -> Verdict {
-        lookups = 0
-        voidLookups = 0
+        lookupCount = 0
+        voidLookupCount = 0
         let macros = SPFMacros(
             address: address, sender: sender ?? "postmaster@\(domain)", domain: domain, helo: helo ?? domain)
         do throws(EvaluationError) {
             let (result, reason) = try await evaluate(macros)
-            return Verdict(result: result, reason: reason, lookups: lookups)
+            return Verdict(result: result, reason: reason, lookupCount: lookupCount)
         } catch {
             switch error {
-            case .temporary(let reason): return Verdict(result: .temporaryError, reason: reason, lookups: lookups)
-            case .permanent(let reason): return Verdict(result: .permanentError, reason: reason, lookups: lookups)
+            case .temporary(let reason):
+                return Verdict(result: .temporaryError, reason: reason, lookupCount: lookupCount)
+            case .permanent(let reason):
+                return Verdict(result: .permanentError, reason: reason, lookupCount: lookupCount)
             }
         }
     }
 
     /// The SPF records of a domain (§4.5). A valid setup has exactly one.
-    package static func record(of domain: String, _ lookUp: LookUp) async throws(DNSError) -> [String] {
+    package static func spfRecords(of domain: String, _ lookUp: LookUp) async throws(DNSError) -> [String] {
         let answer = try await lookUp(domain, .txt)
-        return answer.texts.map { String(decoding: $0, as: UTF8.self) }.filter(SPFRecord.isOne)
+        return answer.texts.map { String(decoding: $0, as: UTF8.self) }.filter(SPFRecord.isSPFRecord)
     }
 
     private mutating func evaluate(_ macros: SPFMacros) async throws(EvaluationError) -> (Result, String) {
         let texts: [String]
         do throws(DNSError) {
-            texts = try await SenderPolicy.record(of: macros.domain, lookUp)
+            texts = try await SenderPolicy.spfRecords(of: macros.domain, lookUp)
         } catch {
             throw .temporary("\(error)")
         }
@@ -90,15 +92,15 @@ package struct SenderPolicy {
             return (result, "\(term.text) of \(macros.domain)")
         }
         guard let redirect = record.redirect else { return (.neutral, "no SPF term of \(macros.domain) matches") }
-        let next = try await descend(to: redirect, macros, "redirect=\(redirect)")
+        let next = try await evaluateReference(to: redirect, macros, "redirect=\(redirect)")
         guard next.0 != .none else { throw .permanent("redirect=\(redirect): \(next.1)") }
         return next
     }
 
-    private mutating func descend(
+    private mutating func evaluateReference(
         to domain: String, _ macros: SPFMacros, _ term: String
     ) async throws(EvaluationError) -> (Result, String) {
-        try count(term)
+        try countLookup(term)
         var inner = macros
         inner.domain = try expand(domain, macros)
         return try await evaluate(inner)
@@ -109,47 +111,49 @@ package struct SenderPolicy {
         case .all: return true
         case .ip(let range): return range.contains(macros.address)
         case .include(let domain):
-            let (result, reason) = try await descend(to: domain, macros, term.text)
+            let (result, reason) = try await evaluateReference(to: domain, macros, term.text)
             guard result != .none else { throw .permanent("\(term.text): \(reason)") }
             return result == .pass
         case .exists(let domain):
-            try count(term.text)
-            return try await !ask(try expand(domain, macros), .a).isEmpty
+            try countLookup(term.text)
+            return try await !lookUpRecords(try expand(domain, macros), .a).isEmpty
         case .a(let domain, let v4, let v6):
-            try count(term.text)
-            return try await has(try name(domain, macros), v4, v6, macros.address)
+            try countLookup(term.text)
+            return try await hostMatchesAddress(try targetDomain(domain, macros), v4, v6, macros.address)
         case .mx(let domain, let v4, let v6):
-            try count(term.text)
-            let records = try await ask(try name(domain, macros), .mx)
-            guard records.count <= SenderPolicy.maximumExchanges else {
-                throw .permanent("\(term.text): more than \(SenderPolicy.maximumExchanges) MX hosts")
+            try countLookup(term.text)
+            let records = try await lookUpRecords(try targetDomain(domain, macros), .mx)
+            guard records.count <= SenderPolicy.maximumMXHosts else {
+                throw .permanent("\(term.text): more than \(SenderPolicy.maximumMXHosts) MX hosts")
             }
             for case .mailExchange(_, let host) in records
-            where try await has(host, v4, v6, macros.address) { return true }
+            where try await hostMatchesAddress(host, v4, v6, macros.address) { return true }
             return false
         case .ptr:
             // `ptr` is slow and discouraged (§5.5). Receivers may skip it, so treat it as not matching.
-            try count(term.text)
+            try countLookup(term.text)
             return false
         }
     }
 
-    private mutating func has(
+    private mutating func hostMatchesAddress(
         _ host: String, _ v4: Int, _ v6: Int, _ address: IPAddress
     ) async throws(EvaluationError) -> Bool {
         let (type, length): (DNSRecordType, Int) = if case .v4 = address { (.a, v4) } else { (.aaaa, v6) }
-        return try await ask(host, type).contains { record in
+        return try await lookUpRecords(host, type).contains { record in
             guard case .address(let found) = record else { return false }
             return AddressRange("\(found)/\(length)")?.contains(address) == true
         }
     }
 
-    private mutating func ask(_ name: String, _ type: DNSRecordType) async throws(EvaluationError) -> [DNSRecord] {
+    private mutating func lookUpRecords(_ name: String, _ type: DNSRecordType) async throws(EvaluationError)
+        -> [DNSRecord]
+    {
         let answer: DNSAnswer
         do throws(DNSError) { answer = try await lookUp(name, type) } catch { throw .temporary("\(error)") }
         if answer.outcome != .found {
-            voidLookups += 1
-            guard voidLookups <= SenderPolicy.maximumVoidLookups else {
+            voidLookupCount += 1
+            guard voidLookupCount <= SenderPolicy.maximumVoidLookups else {
                 throw .permanent(
                     "more than \(SenderPolicy.maximumVoidLookups) lookups returned nothing, the last for \(name)")
             }
@@ -157,14 +161,14 @@ package struct SenderPolicy {
         return answer.records
     }
 
-    private mutating func count(_ term: String) throws(EvaluationError) {
-        lookups += 1
-        guard lookups <= SenderPolicy.maximumLookups else {
+    private mutating func countLookup(_ term: String) throws(EvaluationError) {
+        lookupCount += 1
+        guard lookupCount <= SenderPolicy.maximumLookups else {
             throw .permanent("more than \(SenderPolicy.maximumLookups) lookups, at \(term)")
         }
     }
 
-    private func name(_ domain: String?, _ macros: SPFMacros) throws(EvaluationError) -> String {
+    private func targetDomain(_ domain: String?, _ macros: SPFMacros) throws(EvaluationError) -> String {
         guard let domain else { return macros.domain }
         return try expand(domain, macros)
     }

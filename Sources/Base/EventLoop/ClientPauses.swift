@@ -3,19 +3,19 @@ package import Primitives
 /// Distinguishes a client that is pausing between messages or requests from one that has nothing more to send.
 package struct ClientPauses: Sendable {
     /// After this much silence a client counts as idle, however long its earlier pauses were.
-    package static let maximum = Duration.seconds(10)
-    private static let minimum = Duration.seconds(3)
+    package static let maximumIdleThreshold = Duration.seconds(10)
+    private static let minimumIdleThreshold = Duration.seconds(3)
 
-    private var longest = Duration.zero
+    private var longestPause = Duration.zero
 
     package init() {}
 
     package mutating func add(_ pause: Duration) {
-        if pause < ClientPauses.maximum { longest = max(longest, pause) }
+        if pause < ClientPauses.maximumIdleThreshold { longestPause = max(longestPause, pause) }
     }
 
-    /// Whether the client has been silent for twice its longest pause, limited to the range from `minimum` to `maximum`.
+    /// Whether the client has been silent for twice its longest pause, limited to the range from `minimumIdleThreshold` to `maximumIdleThreshold`.
     package func isIdle(since: Instant, at now: Instant) -> Bool {
-        now - since >= min(max(longest * 2, ClientPauses.minimum), ClientPauses.maximum)
+        now - since >= min(max(longestPause * 2, ClientPauses.minimumIdleThreshold), ClientPauses.maximumIdleThreshold)
     }
 }

@@ -7,15 +7,15 @@ internal import Synchronization
 /// The wall time is the system clock's time, unless that disagrees with a majority of the nodes (`protocol.md`, 'Time').
 package enum Clock {
     /// The `Now.origin` of the time that a majority last agreed on, in milliseconds.
-    private static let agreedOrigin = Atomic(none)
+    private static let agreedOrigin = Atomic(unsetSentinel)
     /// The monotonic time, in nanoseconds, of the first agreement on the wall time, or of the latest jump in the agreed time.
-    private static let agreedSince = Atomic(none)
-    private static let none = Int64.min
+    private static let agreedSince = Atomic(unsetSentinel)
+    private static let unsetSentinel = Int64.min
 
     package static func now() -> Now {
         let system = systemNow()
         let origin = agreedOrigin.load(ordering: .acquiring)
-        if origin == none || system.origin.agrees(with: WallTime(milliseconds: origin)) { return system }
+        if origin == unsetSentinel || system.origin.agrees(with: WallTime(milliseconds: origin)) { return system }
         return Now(
             instant: system.instant, wall: WallTime(milliseconds: origin) + .nanoseconds(system.instant.nanoseconds))
     }
@@ -34,7 +34,7 @@ package enum Clock {
     /// first agreement or a jump in the agreed time.
     package static func agreedWall(grace: Duration = .zero) -> WallTime? {
         // Load in the reverse order of the stores in `adopt`, so that a new origin is never seen with the old `agreedSince`.
-        let isAgreed = agreedOrigin.load(ordering: .acquiring) != none
+        let isAgreed = agreedOrigin.load(ordering: .acquiring) != unsetSentinel
         let now = now()
         return isAgreed && instant() >= Instant(nanoseconds: agreedSince.load(ordering: .acquiring)) + grace
             ? now.wall : nil

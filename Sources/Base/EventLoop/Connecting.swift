@@ -6,10 +6,10 @@ extension Connection {
     package static func connect(
         to address: SocketAddress, from local: SocketAddress? = nil, on loop: Loop, deadline: Instant
     ) async throws(ConnectionError) -> Connection {
-        let descriptor = try Descriptor.stream(family: address.family) { ConnectionError.system($0) }
+        let descriptor = try Descriptor.makeStreamSocket(family: address.family) { ConnectionError.system($0) }
         if let local {
             // Defer the choice of a local port until `connect`, so that many connections can share a local address.
-            descriptor.set(Int32(IP_BIND_ADDRESS_NO_PORT), level: Int32(IPPROTO_IP))
+            descriptor.setSocketOption(Int32(IP_BIND_ADDRESS_NO_PORT), level: Int32(IPPROTO_IP))
             guard local.withRaw({ Glibc.bind(descriptor.raw, $0, $1) }) == 0 else {
                 throw .system(SystemError("connecting from \(local)"))
             }
@@ -20,14 +20,14 @@ extension Connection {
         let connection = try Connection(adopting: descriptor, peer: address, on: loop)
         if result == EINPROGRESS {
             do throws(ConnectionError) {
-                try await connection.untilWritable(level: 0, deadline: deadline)
+                try await connection.waitUntilWritable(level: 0, deadline: deadline)
             } catch {
                 connection.close()
                 throw error
             }
             var failure: Int32 = 0
             var size = socklen_t(MemoryLayout<Int32>.size)
-            getsockopt(connection.raw, SOL_SOCKET, SO_ERROR, &failure, &size)
+            getsockopt(connection.rawDescriptor, SOL_SOCKET, SO_ERROR, &failure, &size)
             if failure != 0 {
                 connection.close()
                 throw ConnectionError(connecting: failure)

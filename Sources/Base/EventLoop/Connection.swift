@@ -22,7 +22,7 @@ package final class Connection {
     /// the loop.
     static let bytesPerTurn = 512 << 10
     /// The minimum free buffer space for a read.
-    static let smallestRead = 4 << 10
+    static let minimumReadSize = 4 << 10
 
     package let loop: Loop
     package let peer: SocketAddress
@@ -30,8 +30,8 @@ package final class Connection {
     package var pool: LoopPool?
     var proxy: SocketProxy?
     var descriptor: Descriptor?
-    let raw: Int32
-    private(set) var token: UInt64 = 0
+    let rawDescriptor: Int32
+    private(set) var epollToken: UInt64 = 0
 
     /// The received bytes that have not been consumed yet.
     package var input = StreamBuffer()
@@ -58,34 +58,34 @@ package final class Connection {
     /// the output is discarded and the connection ends.
     package var sendCondition: ((Instant) -> Bool)?
     /// Called when `sendCondition` returns false. With this callback set, the output stays queued and the connection stays open.
-    var whenConditionFails: (() -> Void)?
-    var readsLarge = false
+    var whenSendConditionFails: (() -> Void)?
+    var usesLargeReads = false
     private var isReadLimited = false
     var isFlushScheduled = false
 
     /// Why the connection was closed; nil while it is open.
-    package private(set) var closedBecause: ConnectionError?
+    package private(set) var closeReason: ConnectionError?
     /// Why nothing more can be sent; nil while sending works. Input that has already arrived can still be read.
     package internal(set) var writeFailure: ConnectionError?
 
-    var turn: UInt64 = 0
+    var budgetTurnNumber: UInt64 = 0
     var bytesThisTurn = 0
 
-    enum Wake { case ready, timedOut, closed }
-    var reader: UnsafeContinuation<Wake, Never>?
+    enum WakeReason { case ready, timedOut, closed }
+    var reader: UnsafeContinuation<WakeReason, Never>?
     var readDeadline = Instant.distantFuture
-    var writer: UnsafeContinuation<Wake, Never>?
+    var writer: UnsafeContinuation<WakeReason, Never>?
     var writeDeadline = Instant.distantFuture
     /// The waiting writer resumes when at most this many bytes are queued.
-    var writerLevel = 0
+    var writerResumeThreshold = 0
     /// When the deadline wheel next checks this connection's deadlines.
-    var nextCheck = Instant.distantFuture
+    var nextDeadlineCheck = Instant.distantFuture
 
     /// Takes over a connected (or connecting) socket that is non-blocking and close-on-exec.
     package convenience init(
         adopting descriptor: consuming Descriptor, peer: SocketAddress, on loop: Loop
     ) throws(ConnectionError) {
-        if case .ip = peer { descriptor.set(Int32(TCP_NODELAY), level: Int32(IPPROTO_TCP)) }
+        if case .ip = peer { descriptor.setSocketOption(Int32(TCP_NODELAY), level: Int32(IPPROTO_TCP)) }
         try self.init(borrowing: descriptor.raw, peer: peer, on: loop)
         self.descriptor = consume descriptor
     }
@@ -94,53 +94,53 @@ package final class Connection {
     init(borrowing raw: Int32, peer: SocketAddress, on loop: Loop) throws(ConnectionError) {
         self.loop = loop
         self.peer = peer
-        self.raw = raw
+        self.rawDescriptor = raw
         core = loop.core
         let events = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
         do {
-            token = try core.register(.connection(.passUnretained(self)), descriptor: raw, events: events)
+            epollToken = try core.register(.connection(.passUnretained(self)), descriptor: raw, events: events)
         } catch {
-            closedBecause = .system(error)
+            closeReason = .system(error)
             throw .system(error)
         }
     }
 
-    deinit { shut(.closed) }
+    deinit { tearDown(.closed) }
 
-    package var isOpen: Bool { closedBecause == nil }
+    package var isOpen: Bool { closeReason == nil }
 
     /// The negotiated protocol and cipher; nil without TLS.
     package var tls: TLSInfo? { stream?.info ?? proxy?.tls }
 
     package var local: SocketAddress {
-        isOpen ? SocketAddress(of: raw, by: { getsockname($0, $1, $2) }) ?? .unix("") : .unix("")
+        isOpen ? SocketAddress(of: rawDescriptor, by: { getsockname($0, $1, $2) }) ?? .unix("") : .unix("")
     }
 
     // MARK: Closing
 
     /// Sends what the socket accepts without waiting, then closes it. Waiting tasks resume with an error. Closing again
     /// has no effect.
-    package func close() { shut(.closed) }
+    package func close() { tearDown(.closed) }
 
     /// Closes with RST instead of FIN, discarding queued output and leaving no state in the kernel.
     package func abort() {
         guard isOpen else { return }
         var linger = linger(l_onoff: 1, l_linger: 0)
-        setsockopt(raw, SOL_SOCKET, SO_LINGER, &linger, socklen_t(MemoryLayout<Glibc.linger>.size))
+        setsockopt(rawDescriptor, SOL_SOCKET, SO_LINGER, &linger, socklen_t(MemoryLayout<Glibc.linger>.size))
         writeFailure = .closed
-        shut(.closed)
+        tearDown(.closed)
     }
 
-    func shut(_ reason: ConnectionError) {
-        guard closedBecause == nil else { return }
+    func tearDown(_ reason: ConnectionError) {
+        guard closeReason == nil else { return }
         if writeFailure == nil, !output.isEmpty { sendQueued() }
         if writeFailure == nil { stream?.sendCloseNotify() }
-        closedBecause = reason
+        closeReason = reason
         if let proxy = proxy.take() {
-            core.forget(token)
+            core.releaseSlot(epollToken)
             proxy.request { [hasFailed = writeFailure != nil] in $0.close(discardingOutput: hasFailed) }
         } else {
-            core.unregister(token, descriptor: raw)
+            core.unregister(epollToken, descriptor: rawDescriptor)
         }
         descriptor = nil
         stream = nil
@@ -159,7 +159,7 @@ package final class Connection {
             proxy.request { $0.connection?.shutdownWrite() }
         } else {
             stream?.sendCloseNotify()
-            shutdown(raw, Int32(SHUT_WR))
+            shutdown(rawDescriptor, Int32(SHUT_WR))
         }
         writeFailure = .closed
     }
@@ -169,60 +169,60 @@ package final class Connection {
     /// Waits for data and appends it to `input`. Returns false at the end of the stream.
     package func readMore(deadline: Instant) async throws(ConnectionError) -> Bool {
         while true {
-            if let closedBecause { throw closedBecause }
+            if let closeReason { throw closeReason }
             guard input.count < Connection.inputLimit else { throw .inputLimit }
             if hasUsedTurnBudget {
-                await untilNextTurn()
+                await waitForNextTurn()
                 continue
             }
             switch receive() {
-            case .moved(let count):
-                spend(count)
+            case .transferred(let count):
+                chargeTurnBudget(count)
                 return true
             case .end: return false
-            case .wouldBlock: try await untilReadable(deadline: deadline)
+            case .wouldBlock: try await waitUntilReadable(deadline: deadline)
             case .failed(let error): throw error
             }
         }
     }
 
-    /// Limits the next read to `smallestRead` bytes, so that the rest stays in the kernel and slows the peer down.
-    package func limitNextRead() { (readsLarge, isReadLimited) = (false, true) }
+    /// Limits the next read to `minimumReadSize` bytes, so that the rest stays in the kernel and slows the peer down.
+    package func limitNextRead() { (usesLargeReads, isReadLimited) = (false, true) }
 
     /// Frees the unused part of the input buffer before a long wait.
     package func trimInput() {
         if input.isEmpty { input.release(to: core.pool) } else { input.shrink(core.pool) }
     }
 
-    package enum Step: Sendable {
-        case moved(Int), end, wouldBlock
+    package enum IOResult: Sendable {
+        case transferred(Int), end, wouldBlock
         case failed(ConnectionError)
     }
 
-    func receive() -> Step {
-        if let proxy = readsLarge ? moveToPool() : proxy { return receive(from: proxy) }
+    func receive() -> IOResult {
+        if let proxy = usesLargeReads ? moveToPool() : proxy { return receive(from: proxy) }
         // Use a large buffer while reads keep filling it, and a small one for command traffic.
-        var room = input.reserve(readsLarge ? 64 << 10 : Connection.smallestRead, from: core.pool)
-        if isReadLimited { room = .init(rebasing: room.prefix(Connection.smallestRead)) }
-        let step: Step
+        var room = input.reserve(usesLargeReads ? 64 << 10 : Connection.minimumReadSize, from: core.pool)
+        if isReadLimited { room = .init(rebasing: room.prefix(Connection.minimumReadSize)) }
+        let step: IOResult
         if let stream {
             step = stream.read(into: room)
         } else {
             step = receivePlain(into: room)
         }
-        if case .moved(let count) = step {
-            input.filled(count)
-            (readsLarge, isReadLimited) = (count == room.count, false)
+        if case .transferred(let count) = step {
+            input.commitWrittenBytes(count)
+            (usesLargeReads, isReadLimited) = (count == room.count, false)
         }
         return step
     }
 
-    private func receivePlain(into room: UnsafeMutableRawBufferPointer) -> Step {
+    private func receivePlain(into room: UnsafeMutableRawBufferPointer) -> IOResult {
         while readable {
-            let count = recv(raw, room.baseAddress, room.count, 0)
+            let count = recv(rawDescriptor, room.baseAddress, room.count, 0)
             if count > 0 {
                 if count < room.count, !peerFinished { readable = false }
-                return .moved(count)
+                return .transferred(count)
             }
             if count == 0 { return .end }
             switch errno {
@@ -234,12 +234,12 @@ package final class Connection {
         return .wouldBlock
     }
 
-    func untilReadable(deadline: Instant) async throws(ConnectionError) {
+    func waitUntilReadable(deadline: Instant) async throws(ConnectionError) {
         if !output.isEmpty { sendQueued() }
         trimInput()
         precondition(reader == nil, "two tasks read from one connection")
         readDeadline = deadline
         scheduleCheck(at: deadline)
-        try check(await suspend(to: .read))
+        try throwUnlessReady(await suspend(to: .notifyReader))
     }
 }

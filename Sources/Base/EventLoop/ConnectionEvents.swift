@@ -6,11 +6,11 @@ internal import Primitives
 extension Connection {
     func handleEvents(_ events: UInt32) {
         let ends = EPOLLRDHUP.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue
-        if events & (EPOLLIN.rawValue | ends) != 0 { becameReadable(ended: events & ends != 0) }
-        if events & (EPOLLOUT.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 { becameWritable() }
+        if events & (EPOLLIN.rawValue | ends) != 0 { handleReadable(ended: events & ends != 0) }
+        if events & (EPOLLOUT.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 { handleWritable() }
     }
 
-    func peerEnded() {
+    func handlePeerEnd() {
         peerFinished = true
         notifyPeerEnded()
     }
@@ -21,28 +21,28 @@ extension Connection {
         notify()
     }
 
-    private func becameReadable(ended: Bool) {
-        if ended { peerEnded() }
+    private func handleReadable(ended: Bool) {
+        if ended { handlePeerEnd() }
         if let stream {
-            stream.wire.pointee.readable = 1
-            if ended { stream.wire.pointee.hangup = 1 }
+            stream.socketBIOState.pointee.readable = 1
+            if ended { stream.socketBIOState.pointee.hangup = 1 }
             // A TLS write may have been waiting for input, as during a key update.
             if !output.isEmpty { sendQueued() }
         } else {
             readable = true
         }
-        read()
+        notifyReader()
     }
 
     /// Notifies the reader: the `whenReadable` callback, or else the waiting task.
-    func read() {
+    func notifyReader() {
         if let whenReadable { whenReadable() } else { resumeReader(.ready) }
     }
 
-    func becameWritable() {
+    func handleWritable() {
         if let stream {
-            stream.wire.pointee.writable = 1
-            if stream.readWaitsForRoom { read() }
+            stream.socketBIOState.pointee.writable = 1
+            if stream.readNeedsWritableSocket { notifyReader() }
         } else {
             writable = true
         }
@@ -52,61 +52,61 @@ extension Connection {
 
     var isReadable: Bool {
         if let proxy { return proxy.input != nil }
-        return stream.map { $0.wire.pointee.readable != 0 } ?? readable
+        return stream.map { $0.socketBIOState.pointee.readable != 0 } ?? readable
     }
 
     /// Whether a waiting writer can resume.
     var mayWrite: Bool {
-        let isWritable = stream.map { $0.wire.pointee.writable != 0 } ?? writable
-        return writeFailure != nil || isWritable && output.count <= writerLevel
+        let isWritable = stream.map { $0.socketBIOState.pointee.writable != 0 } ?? writable
+        return writeFailure != nil || isWritable && output.count <= writerResumeThreshold
     }
 
     /// Passes the readiness flags to the TLS stream, which tracks them from now on.
-    func handOver(to stream: TLSStream) {
-        stream.wire.pointee.readable = readable ? 1 : 0
-        stream.wire.pointee.writable = writable ? 1 : 0
-        stream.wire.pointee.hangup = peerFinished ? 1 : 0
+    func transferReadiness(to stream: TLSStream) {
+        stream.socketBIOState.pointee.readable = readable ? 1 : 0
+        stream.socketBIOState.pointee.writable = writable ? 1 : 0
+        stream.socketBIOState.pointee.hangup = peerFinished ? 1 : 0
         self.stream = stream
     }
 
-    func resumeReader(_ wake: Wake) {
+    func resumeReader(_ wake: WakeReason) {
         guard let continuation = reader else { return }
         reader = nil
         continuation.resume(returning: wake)
     }
 
-    func resumeWriter(_ wake: Wake) {
+    func resumeWriter(_ wake: WakeReason) {
         guard let continuation = writer else { return }
         writer = nil
         continuation.resume(returning: wake)
     }
 
-    func check(_ wake: Wake) throws(ConnectionError) {
+    func throwUnlessReady(_ wake: WakeReason) throws(ConnectionError) {
         switch wake {
         case .ready: return
         case .timedOut: throw .timedOut
-        case .closed: throw closedBecause ?? .closed
+        case .closed: throw closeReason ?? .closed
         }
     }
 
-    enum Wait { case read, write }
+    enum Wait { case notifyReader, write }
 
     /// Suspends the task until the socket is ready, the deadline passes or the connection closes.
-    func suspend(to wait: Wait) async -> Wake {
-        guard honoursCancellation else { return await withUnsafeContinuation { begin(wait, $0) } }
-        let (loop, token) = (loop, token)
+    func suspend(to wait: Wait) async -> WakeReason {
+        guard honoursCancellation else { return await withUnsafeContinuation { registerWaiter(wait, $0) } }
+        let (loop, token) = (loop, epollToken)
         return await withTaskCancellationHandler {
-            await withUnsafeContinuation { begin(wait, $0) }
+            await withUnsafeContinuation { registerWaiter(wait, $0) }
         } onCancel: {
-            loop.post { $0.core.connection(token)?.shut(.cancelled) }
+            loop.post { $0.core.connection(token)?.tearDown(.cancelled) }
         }
     }
 
     /// Stores the task's continuation, and rechecks the state, which may have changed while the task was being
     /// suspended.
-    private func begin(_ wait: Wait, _ continuation: UnsafeContinuation<Wake, Never>) {
+    private func registerWaiter(_ wait: Wait, _ continuation: UnsafeContinuation<WakeReason, Never>) {
         switch wait {
-        case .read:
+        case .notifyReader:
             reader = continuation
             if !isOpen { resumeReader(.closed) } else if isReadable { resumeReader(.ready) }
         case .write:
@@ -120,12 +120,12 @@ extension Connection {
     /// Ensures that the deadline wheel checks this connection by `deadline`. Usually an earlier check is already
     /// scheduled.
     func scheduleCheck(at deadline: Instant) {
-        if deadline < nextCheck { nextCheck = core.scheduleDeadlineCheck(token, at: deadline) }
+        if deadline < nextDeadlineCheck { nextDeadlineCheck = core.scheduleDeadlineCheck(epollToken, at: deadline) }
     }
 
     func checkDeadlines(at now: Instant) {
-        guard nextCheck <= now else { return }  // a stale wheel entry, replaced by an earlier deadline
-        nextCheck = .distantFuture
+        guard nextDeadlineCheck <= now else { return }  // a stale wheel entry, replaced by an earlier deadline
+        nextDeadlineCheck = .distantFuture
         if reader != nil {
             if readDeadline <= now { resumeReader(.timedOut) } else { scheduleCheck(at: readDeadline) }
         }
@@ -136,17 +136,17 @@ extension Connection {
 
     // MARK: Fairness
 
-    func spend(_ count: Int) {
-        if turn != core.turn {
-            turn = core.turn
+    func chargeTurnBudget(_ count: Int) {
+        if budgetTurnNumber != core.turnNumber {
+            budgetTurnNumber = core.turnNumber
             bytesThisTurn = 0
         }
         bytesThisTurn += count
     }
 
-    var hasUsedTurnBudget: Bool { bytesThisTurn >= Connection.bytesPerTurn && turn == core.turn }
+    var hasUsedTurnBudget: Bool { bytesThisTurn >= Connection.bytesPerTurn && budgetTurnNumber == core.turnNumber }
 
-    func untilNextTurn() async {
+    func waitForNextTurn() async {
         await withUnsafeContinuation { core.postpone($0) }
     }
 }

@@ -6,12 +6,12 @@ extension Connection {
     @discardableResult
     func moveToPool() -> SocketProxy? {
         guard proxy == nil, let pool, isOpen, stream == nil, writer == nil else { return proxy }
-        core.stopEvents(of: raw)
+        core.stopEvents(of: rawDescriptor)
         let proxy = SocketProxy(for: PooledSocket(descriptor.take(), of: self, on: pool.nextLoop()), on: loop)
         self.proxy = proxy
-        proxy.request { [raw, peer] in $0.open(raw, peer: peer) }
+        proxy.request { [rawDescriptor, peer] in $0.open(rawDescriptor, peer: peer) }
         sendQueued()
-        if reader != nil || whenReadable != nil { proxy.read(large: readsLarge) }
+        if reader != nil || whenReadable != nil { proxy.read(large: usesLargeReads) }
         return proxy
     }
 
@@ -30,15 +30,15 @@ extension Connection {
             socket.append(unread)
             return (try await work(socket), PooledSocket.Input(.wouldBlock, from: socket))
         }
-        if let closedBecause { throw closedBecause }
+        if let closeReason { throw closeReason }
         append(rest)
         return value
     }
 
     /// Appends what the pool has read to `input`. If nothing has arrived yet, asks the pool to read.
-    func receive(from proxy: SocketProxy) -> Step {
+    func receive(from proxy: SocketProxy) -> IOResult {
         guard let arrived = proxy.input.take() else {
-            proxy.read(large: readsLarge)
+            proxy.read(large: usesLargeReads)
             return .wouldBlock
         }
         proxy.isReading = false
@@ -47,7 +47,7 @@ extension Connection {
     }
 
     private func append(_ arrived: PooledSocket.Input) {
-        readsLarge = arrived.isFull
+        usesLargeReads = arrived.didFillBuffer
         if input.isEmpty { swap(&input, &arrived.bytes) }
         arrived.bytes.withUnreadBytes { if !$0.isEmpty { input.append($0, from: core.pool) } }
         arrived.bytes.release(to: core.pool)
@@ -55,30 +55,30 @@ extension Connection {
 
     func inputArrived(_ input: PooledSocket.Input) {
         proxy?.input = input
-        read()
+        notifyReader()
     }
 
     /// Passes the queued output to the pool.
     func sendQueued(through proxy: SocketProxy) {
         var permit: Instant?
         if let condition = sendCondition {
-            proxy.condition = condition
-            permit = self.permit(by: condition)
+            proxy.sendCondition = condition
+            permit = self.sendDeadlineAllowed(by: condition)
             guard permit != nil else { return }
         }
         proxy.write(output.withUnreadBytes { Array($0)[...] }, permit: permit)
     }
 
-    func renewPermit() {
-        guard let proxy, let permit = proxy.condition.flatMap(permit) else { return }
+    func renewSendPermit() {
+        guard let proxy, let permit = proxy.sendCondition.flatMap(sendDeadlineAllowed) else { return }
         proxy.request { $0.renew(permit: permit) }
     }
 
     /// Returns the time until which the pool may send. If `condition` would be false at that time, ends the connection instead.
-    private func permit(by condition: (Instant) -> Bool) -> Instant? {
-        let end = Clock.instant() + SocketProxy.permitTime
+    private func sendDeadlineAllowed(by condition: (Instant) -> Bool) -> Instant? {
+        let end = Clock.instant() + SocketProxy.sendPermitDuration
         if condition(end) { return end }
-        withholdOutput()
+        shutDownDiscardingOutput()
         return nil
     }
 }

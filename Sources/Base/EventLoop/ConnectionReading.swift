@@ -4,16 +4,16 @@ package import Primitives
 extension Connection {
     /// Appends the data that has already arrived to `input`. After `wouldBlock`, `whenReadable` is called when there is
     /// more. Queued output is sent at the end of the turn.
-    package func receiveAvailable() -> Step {
-        if let closedBecause { return .failed(closedBecause) }
+    package func receiveAvailable() -> IOResult {
+        if let closeReason { return .failed(closeReason) }
         guard input.count < Connection.inputLimit else { return .failed(.inputLimit) }
         if hasUsedTurnBudget {
-            core.readInNextTurn(token)
+            core.readInNextTurn(epollToken)
             return .wouldBlock
         }
         let step = receive()
         switch step {
-        case .moved(let count): spend(count)
+        case .transferred(let count): chargeTurnBudget(count)
         case .wouldBlock: if input.isEmpty { input.release(to: core.pool) } else { input.shrink(core.pool) }
         case .end, .failed: break
         }
@@ -21,7 +21,7 @@ extension Connection {
     }
 
     /// Waits until the connection is closed or the deadline passes. For callers that read with `whenReadable`.
-    package func untilClosed(orAt deadline: Instant) async {
+    package func waitUntilClosed(orAt deadline: Instant) async {
         precondition(reader == nil && !honoursCancellation, "only one task waits, and is never cancelled")
         readDeadline = deadline
         scheduleCheck(at: deadline)

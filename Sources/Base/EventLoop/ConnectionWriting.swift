@@ -4,11 +4,11 @@ package import Primitives
 extension Connection {
     /// Queues bytes. They are sent at `flush`, when a read has to wait, or at the end of the loop's turn.
     package func write(_ bytes: [UInt8]) {
-        if bytes.count < BufferPool.pieceSize { bytes.withUnsafeBytes { write($0) } } else { write(bytes[...]) }
+        if bytes.count < BufferPool.bufferSize { bytes.withUnsafeBytes { write($0) } } else { write(bytes[...]) }
     }
 
     package func write(_ bytes: ArraySlice<UInt8>) {
-        guard bytes.count >= BufferPool.pieceSize, sendCondition == nil, let proxy = moveToPool() else {
+        guard bytes.count >= BufferPool.bufferSize, sendCondition == nil, let proxy = moveToPool() else {
             return bytes.withUnsafeBytes { write($0) }
         }
         sendQueued()
@@ -19,8 +19,10 @@ extension Connection {
         guard isOpen, writeFailure == nil, !bytes.isEmpty else { return }
         var rest = bytes
         // If nothing is queued, send a large piece directly instead of copying it to the buffer.
-        if bytes.count >= BufferPool.pieceSize, output.isEmpty, stream == nil, proxy == nil, sendCondition == nil {
-            if case .moved(let count) = sendPlain(bytes) { rest = UnsafeRawBufferPointer(rebasing: bytes[count...]) }
+        if bytes.count >= BufferPool.bufferSize, output.isEmpty, stream == nil, proxy == nil, sendCondition == nil {
+            if case .transferred(let count) = sendPlain(bytes) {
+                rest = UnsafeRawBufferPointer(rebasing: bytes[count...])
+            }
             if rest.isEmpty || writeFailure != nil { return }
         }
         output.append(rest, from: core.pool)
@@ -28,7 +30,7 @@ extension Connection {
             sendQueued()
         } else if !isFlushScheduled {
             isFlushScheduled = true
-            core.scheduleFlush(token)
+            core.scheduleFlush(epollToken)
         }
     }
 
@@ -37,33 +39,33 @@ extension Connection {
     /// Sends the queued output, and waits until it has drained to `level`, so that a slow peer slows down the writing task.
     package func flush(until level: FlushLevel = .lowWater, deadline: Instant) async throws(ConnectionError) {
         let limit = level == .empty ? 0 : Connection.lowWater
-        if let closedBecause { throw closedBecause }
+        if let closeReason { throw closeReason }
         if !output.isEmpty { sendQueued() }
         while true {
-            if let closedBecause { throw closedBecause }
+            if let closeReason { throw closeReason }
             if let writeFailure { throw writeFailure }
-            if queuedOutput <= limit { break }
+            if queuedByteCount <= limit { break }
             if let proxy {
                 try await proxy.run { socket throws(ConnectionError) in
                     try await socket.flush(until: level, deadline: deadline)
                 }
             } else {
-                try await untilWritable(level: limit, deadline: deadline)
+                try await waitUntilWritable(level: limit, deadline: deadline)
             }
         }
-        if hasUsedTurnBudget { await untilNextTurn() }
+        if hasUsedTurnBudget { await waitForNextTurn() }
     }
 
     /// The number of unsent bytes. For a pooled socket it may include bytes that were sent since the last read or
     /// flush.
-    package var queuedOutput: Int { output.count + (proxy?.unsent ?? 0) }
+    package var queuedByteCount: Int { output.count + (proxy?.unsentByteCount ?? 0) }
 
-    func untilWritable(level: Int, deadline: Instant) async throws(ConnectionError) {
+    func waitUntilWritable(level: Int, deadline: Instant) async throws(ConnectionError) {
         precondition(writer == nil, "two tasks write to one connection")
-        writerLevel = level
+        writerResumeThreshold = level
         writeDeadline = deadline
         scheduleCheck(at: deadline)
-        try check(await suspend(to: .write))
+        try throwUnlessReady(await suspend(to: .write))
     }
 
     /// Sends until the queue is empty or the socket's buffer is full.
@@ -74,15 +76,15 @@ extension Connection {
                 break
             }
             if let sendCondition, !sendCondition(Clock.instant()) {
-                if let whenConditionFails { return whenConditionFails() }
-                withholdOutput()
+                if let whenSendConditionFails { return whenSendConditionFails() }
+                shutDownDiscardingOutput()
                 break
             }
             let step = output.withUnreadBytes { bytes in stream?.write(bytes) ?? sendPlain(bytes) }
             switch step {
-            case .moved(let count):
+            case .transferred(let count):
                 output.consume(count)
-                spend(count)
+                chargeTurnBudget(count)
             case .wouldBlock: return
             case .end: failWriting(.closed)
             case .failed(let error): failWriting(error)
@@ -94,16 +96,16 @@ extension Connection {
 
     /// Shuts the socket down without sending the queued output. The reading task then sees EOF and closes the
     /// connection.
-    func withholdOutput() {
-        shutdown(raw, Int32(SHUT_RDWR))
+    func shutDownDiscardingOutput() {
+        shutdown(rawDescriptor, Int32(SHUT_RDWR))
         failWriting(.closed)
     }
 
-    private func sendPlain(_ bytes: UnsafeRawBufferPointer) -> Step {
+    private func sendPlain(_ bytes: UnsafeRawBufferPointer) -> IOResult {
         while writable {
-            let count = send(raw, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+            let count = send(rawDescriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
             // After a short send the caller sends again until EAGAIN, which guarantees that epoll reports another edge.
-            if count >= 0 { return .moved(count) }
+            if count >= 0 { return .transferred(count) }
             switch errno {
             case EINTR: continue
             case EAGAIN: writable = false

@@ -13,7 +13,7 @@ package struct Descriptor: ~Copyable, Sendable {
 
 extension Descriptor {
     /// A new stream socket for addresses of this family, close-on-exec and non-blocking.
-    static func stream<Failure: Error>(
+    static func makeStreamSocket<Failure: Error>(
         family: Int32, _ failure: (SystemError) -> Failure
     ) throws(Failure) -> Descriptor {
         let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
@@ -24,7 +24,7 @@ extension Descriptor {
 }
 
 extension Descriptor {
-    borrowing func set(_ option: Int32, level: Int32, to value: Int32 = 1) {
+    borrowing func setSocketOption(_ option: Int32, level: Int32, to value: Int32 = 1) {
         var value = value
         setsockopt(raw, level, option, &value, socklen_t(MemoryLayout<Int32>.size))
     }
@@ -32,14 +32,14 @@ extension Descriptor {
 
 package struct SystemError: Error, Hashable, Sendable, CustomStringConvertible {
     package let operation: String
-    package let number: Int32
+    package let errorNumber: Int32
 
     package init(_ operation: String, _ number: Int32 = errno) {
         self.operation = operation
-        self.number = number
+        self.errorNumber = number
     }
 
-    package var description: String { "\(operation): \(textOfError(number))" }
+    package var description: String { "\(operation): \(textOfError(errorNumber))" }
 }
 
 /// The text for an `errno`, such as `Connection refused` for `ECONNREFUSED`.

@@ -9,34 +9,34 @@ struct HandshakeBudget {
     static let timePerTurn = Duration.milliseconds(2)
 
     private var waiting = Deque<UnsafeContinuation<Void, Never>>()
-    private var left = timePerTurn
+    private var remainingTime = timePerTurn
 
     var hasWaiting: Bool { !waiting.isEmpty }
 
     /// Renews the budget at the start of a turn, and resumes the first waiting handshake. `spend` resumes further ones.
-    mutating func turn() {
-        left = HandshakeBudget.timePerTurn
+    mutating func beginTurn() {
+        remainingTime = HandshakeBudget.timePerTurn
         waiting.popFirst()?.resume()
     }
 
     /// Whether a handshake may run now. If not, call `wait` first. In both cases call `spend` afterwards.
-    var isFree: Bool { waiting.isEmpty && left > .zero }
+    var canStartHandshake: Bool { waiting.isEmpty && remainingTime > .zero }
 
     mutating func wait(_ task: UnsafeContinuation<Void, Never>) { waiting.append(task) }
 
     mutating func spend(_ time: Duration) {
-        left -= time
-        if left > .zero { waiting.popFirst()?.resume() }
+        remainingTime -= time
+        if remainingTime > .zero { waiting.popFirst()?.resume() }
     }
 }
 
 extension Connection {
     /// Runs one step of a client's handshake, once the loop's handshake budget allows it.
     func handshakeStepWithinBudget(in stream: TLSStream) async throws(ConnectionError) -> TLSStream.Step {
-        if !core.handshakes.isFree { await withUnsafeContinuation { core.handshakes.wait($0) } }
+        if !core.handshakes.canStartHandshake { await withUnsafeContinuation { core.handshakes.wait($0) } }
         let began = Clock.instant()
         defer { core.handshakes.spend(Clock.instant() - began) }
-        if let closedBecause { throw closedBecause }
+        if let closeReason { throw closeReason }
         return stream.handshake()
     }
 }

@@ -5,16 +5,16 @@ internal import Primitives
 /// A failure to listen on an address. The description suggests a remedy.
 package struct ListenError: Error, Hashable, Sendable, CustomStringConvertible {
     package let address: SocketAddress
-    package let number: Int32
+    package let errorNumber: Int32
 
     package var description: String {
         let reason =
-            switch number {
+            switch errorNumber {
             case EADDRINUSE: "in use by another process (stop it, or choose another port)"
             case EACCES, EPERM: "not permitted (ports below 1024 need root or CAP_NET_BIND_SERVICE)"
             case EADDRNOTAVAIL: "not an address of this machine"
             case ENOENT: "its directory does not exist"
-            default: textOfError(number)
+            default: textOfError(errorNumber)
             }
         return "\(address): \(reason)"
     }
@@ -25,7 +25,7 @@ package final class Listener {
     /// How many connections the kernel queues until they are accepted.
     static let backlog: Int32 = 4096
     /// The limit on connections accepted in one turn of the loop, so that a flood of them cannot starve other work.
-    static let acceptedPerTurn = 64
+    static let maximumAcceptsPerTurn = 64
     /// How long to wait when the process or the machine is out of descriptors.
     static let pauseWhenExhausted = Duration.milliseconds(100)
 
@@ -34,19 +34,19 @@ package final class Listener {
     package let loop: Loop
     private let core: LoopCore
     private var descriptor: Descriptor?
-    private let raw: Int32
-    private var token: UInt64 = 0
+    private let rawDescriptor: Int32
+    private var epollToken: UInt64 = 0
     package private(set) var isListening = false
     private var readable = false
     private var acceptor: UnsafeContinuation<Void, Never>?
-    private var pause: TimerToken?
-    private var turn: UInt64 = 0
+    private var acceptPauseTimer: TimerToken?
+    private var budgetTurnNumber: UInt64 = 0
     private var acceptedThisTurn = 0
     /// Identifies the Unix socket's file, so that `close` does not remove a newer file that another listener created at that path.
-    private var file: (device: dev_t, inode: ino_t)?
-    private var closedBecause: ConnectionError?
+    private var socketFileIdentity: (device: dev_t, inode: ino_t)?
+    private var closeReason: ConnectionError?
     /// Whether this listener replaces another of this process that has the same port and an overlapping address.
-    private let isSuccessor: Bool
+    private let replacesListener: Bool
 
     /// Binds the socket and, unless `listens` is false, starts listening. Connections are refused until the socket listens. A stale
     /// Unix socket file is replaced, and the new file gets the permissions in `mode`.
@@ -59,68 +59,68 @@ package final class Listener {
     ) throws(ListenError) {
         self.loop = loop
         core = loop.core
-        isSuccessor = !predecessors.isEmpty
-        let descriptor = try Descriptor.stream(family: address.family) {
-            ListenError(address: address, number: $0.number)
+        replacesListener = !predecessors.isEmpty
+        let descriptor = try Descriptor.makeStreamSocket(family: address.family) {
+            ListenError(address: address, errorNumber: $0.errorNumber)
         }
         switch address {
         case .ip(let ip, _):
-            descriptor.set(SO_REUSEADDR, level: SOL_SOCKET)
-            if case .v6 = ip { descriptor.set(Int32(IPV6_V6ONLY), level: Int32(IPPROTO_IPV6)) }
+            descriptor.setSocketOption(SO_REUSEADDR, level: SOL_SOCKET)
+            if case .v6 = ip { descriptor.setSocketOption(Int32(IPV6_V6ONLY), level: Int32(IPPROTO_IPV6)) }
             // Linux allows both sockets to be bound if both set SO_REUSEPORT (socket(7)).
             for predecessor in predecessors { predecessor.sharePort(true) }
-            if isSuccessor { descriptor.set(SO_REUSEPORT, level: SOL_SOCKET) }
+            if replacesListener { descriptor.setSocketOption(SO_REUSEPORT, level: SOL_SOCKET) }
         case .unix(let path):
-            Listener.removeLeftover(path, address)
+            Listener.removeStaleSocketFile(path, address)
             fchmod(descriptor.raw, mode)  // so that the file never has a wider mode
         }
         guard address.withRaw({ Glibc.bind(descriptor.raw, $0, $1) }) == 0 else {
-            throw ListenError(address: address, number: errno)
+            throw ListenError(address: address, errorNumber: errno)
         }
         boundAddress = SocketAddress(of: descriptor.raw, by: { getsockname($0, $1, $2) }) ?? address
-        raw = descriptor.raw
+        rawDescriptor = descriptor.raw
         self.descriptor = consume descriptor
         if case .unix(let path) = address {
             var status = stat()
-            if stat(path, &status) == 0 { file = (status.st_dev, status.st_ino) }
+            if stat(path, &status) == 0 { socketFileIdentity = (status.st_dev, status.st_ino) }
         }
         if listens { try listen() }
     }
 
     /// Starts listening. If another process has taken the address since `init`, this closes the listener and throws.
     package func listen() throws(ListenError) {
-        guard closedBecause == nil, !isListening else { return }
-        guard Glibc.listen(raw, Listener.backlog) == 0 else {
+        guard closeReason == nil, !isListening else { return }
+        guard Glibc.listen(rawDescriptor, Listener.backlog) == 0 else {
             let number = errno
             close()
-            throw ListenError(address: boundAddress, number: number)
+            throw ListenError(address: boundAddress, errorNumber: number)
         }
         do {
             let events = EPOLLIN.rawValue | EPOLLET.rawValue
-            token = try core.register(.listener(.passUnretained(self)), descriptor: raw, events: events)
+            epollToken = try core.register(.listener(.passUnretained(self)), descriptor: rawDescriptor, events: events)
             isListening = true
-            if isSuccessor { sharePort(false) }
+            if replacesListener { sharePort(false) }
         } catch {
             close()
-            throw ListenError(address: boundAddress, number: error.number)
+            throw ListenError(address: boundAddress, errorNumber: error.errorNumber)
         }
     }
 
     deinit { close() }
 
-    package var isClosed: Bool { closedBecause != nil }
+    package var isClosed: Bool { closeReason != nil }
 
     /// Waits for the next connection. Throws `closed` after `close()`, or `cancelled` if the task is cancelled, which
     /// leaves the listener open.
     package func accept() async throws(ConnectionError) -> Connection {
         while true {
-            if let closedBecause { throw closedBecause }
+            if let closeReason { throw closeReason }
             if Task.isCancelled { throw .cancelled }
-            if turn != core.turn {
-                turn = core.turn
+            if budgetTurnNumber != core.turnNumber {
+                budgetTurnNumber = core.turnNumber
                 acceptedThisTurn = 0
             }
-            guard acceptedThisTurn < Listener.acceptedPerTurn else {
+            guard acceptedThisTurn < Listener.maximumAcceptsPerTurn else {
                 await withUnsafeContinuation { core.postpone($0) }
                 continue
             }
@@ -130,11 +130,11 @@ package final class Listener {
             }
             precondition(acceptor == nil, "two tasks accept from one listener")
             let loop = loop
-            let token = token
+            let token = epollToken
             await withTaskCancellationHandler {
                 await withUnsafeContinuation { continuation in
                     acceptor = continuation
-                    if closedBecause != nil || readable && pause == nil { resume() }
+                    if closeReason != nil || readable && acceptPauseTimer == nil { resume() }
                 }
             } onCancel: {
                 loop.post { $0.core.listener(token)?.resume() }
@@ -146,14 +146,14 @@ package final class Listener {
     /// task. At most `limit` run at once; further clients wait in the backlog. Each connection is closed when its body
     /// returns, and this method returns after the last one.
     package func serve(limit: Int = .max, _ body: @escaping (Connection) async -> Void) async {
-        let count = ServeCount()
-        let serving = OnLoop(Serving(count: count, body: body))
+        let count = ActiveConnectionCounter()
+        let serving = LoopConfined(ServeContext(count: count, body: body))
         await withDiscardingTaskGroup { group in
             while true {
-                if count.running >= limit { await count.untilBelow(limit) }
+                if count.running >= limit { await count.waitUntilBelow(limit) }
                 guard let connection = try? await accept() else { break }
                 count.running += 1
-                let accepted = OnLoop(connection)
+                let accepted = LoopConfined(connection)
                 group.addTask(executorPreference: loop.executor) { [loop] in await loop.run(serving, accepted) }
             }
         }
@@ -161,21 +161,25 @@ package final class Listener {
 
     /// Sets SO_REUSEPORT, which lets another socket of the same user with that option bind the same port.
     package func sharePort(_ isShared: Bool) {
-        guard closedBecause == nil else { return }
+        guard closeReason == nil else { return }
         var value: Int32 = isShared ? 1 : 0
-        setsockopt(raw, SOL_SOCKET, SO_REUSEPORT, &value, socklen_t(MemoryLayout<Int32>.size))
+        setsockopt(rawDescriptor, SOL_SOCKET, SO_REUSEPORT, &value, socklen_t(MemoryLayout<Int32>.size))
     }
 
     /// Stops accepting. Connections that were already accepted stay open.
     package func close() {
-        guard closedBecause == nil else { return }
-        closedBecause = .closed
-        if isListening { core.unregister(token, descriptor: raw) }
+        guard closeReason == nil else { return }
+        closeReason = .closed
+        if isListening { core.unregister(epollToken, descriptor: rawDescriptor) }
         descriptor = nil
-        if let pause { loop.cancel(pause) }
-        if case .unix(let path) = boundAddress, let file {
+        if let acceptPauseTimer { loop.cancel(acceptPauseTimer) }
+        if case .unix(let path) = boundAddress, let socketFileIdentity {
             var status = stat()
-            if stat(path, &status) == 0, status.st_dev == file.device, status.st_ino == file.inode { unlink(path) }
+            if stat(path, &status) == 0, status.st_dev == socketFileIdentity.device,
+                status.st_ino == socketFileIdentity.inode
+            {
+                unlink(path)
+            }
         }
         resume()
     }
@@ -184,7 +188,7 @@ package final class Listener {
 
     func handleEvents() {
         readable = true
-        if pause == nil { resume() }
+        if acceptPauseTimer == nil { resume() }
     }
 
     func resume() {
@@ -194,12 +198,12 @@ package final class Listener {
     }
 
     private func acceptNow() -> Connection? {
-        while readable, pause == nil {
+        while readable, acceptPauseTimer == nil {
             var storage = sockaddr_storage()
             var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
             let accepted = withUnsafeMutablePointer(to: &storage) {
                 $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                    accept4(raw, $0, &length, Int32(SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue))
+                    accept4(rawDescriptor, $0, &length, Int32(SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue))
                 }
             }
             if accepted >= 0 {
@@ -216,7 +220,7 @@ package final class Listener {
                 // The socket is permanently unusable, so close the listener and make `accept` throw.
                 let error = SystemError("accept")
                 close()
-                closedBecause = .system(error)
+                closeReason = .system(error)
             default: continue  // EINTR, or the peer is already gone (ECONNABORTED and similar, accept(2))
             }
         }
@@ -225,17 +229,17 @@ package final class Listener {
 
     /// Pauses accepting while descriptors are exhausted. New connections wait in the kernel's backlog.
     private func pauseAccepting() {
-        let token = token
-        pause = loop.timer(at: Clock.instant() + Listener.pauseWhenExhausted) { [core] in
+        let token = epollToken
+        acceptPauseTimer = loop.timer(at: Clock.instant() + Listener.pauseWhenExhausted) { [core] in
             guard let listener = core.listener(token) else { return }
-            listener.pause = nil
+            listener.acceptPauseTimer = nil
             listener.resume()
         }
     }
 
     /// Removes a Unix socket's file if no process is listening on it.
-    private static func removeLeftover(_ path: String, _ address: SocketAddress) {
-        guard let probe = try? Descriptor.stream(family: AF_UNIX, { $0 }) else { return }
+    private static func removeStaleSocketFile(_ path: String, _ address: SocketAddress) {
+        guard let probe = try? Descriptor.makeStreamSocket(family: AF_UNIX, { $0 }) else { return }
         let refused = address.withRaw { Glibc.connect(probe.raw, $0, $1) != 0 && errno == ECONNREFUSED }
         if refused { unlink(path) }
     }
@@ -261,17 +265,17 @@ extension IPAddress {
 }
 
 /// Counts the running connections of one `serve` call, and holds the accepting task while it waits for one to end.
-private final class ServeCount {
+private final class ActiveConnectionCounter {
     var running = 0
     private var waiter: UnsafeContinuation<Void, Never>?
 
-    func untilBelow(_ limit: Int) async {
+    func waitUntilBelow(_ limit: Int) async {
         await withUnsafeContinuation { continuation in
             if running < limit { continuation.resume() } else { waiter = continuation }
         }
     }
 
-    func ended() {
+    func decrement() {
         running -= 1
         let continuation = waiter
         waiter = nil
@@ -279,15 +283,15 @@ private final class ServeCount {
     }
 }
 
-private struct Serving {
-    let count: ServeCount
+private struct ServeContext {
+    let count: ActiveConnectionCounter
     let body: (Connection) async -> Void
 }
 
 extension Loop {
-    fileprivate func run(_ serving: OnLoop<Serving>, _ accepted: OnLoop<Connection>) async {
+    fileprivate func run(_ serving: LoopConfined<ServeContext>, _ accepted: LoopConfined<Connection>) async {
         await serving.value.body(accepted.value)
         accepted.value.close()
-        serving.value.count.ended()
+        serving.value.count.decrement()
     }
 }

@@ -21,13 +21,13 @@ package actor Loop {
     package nonisolated let name: String
     nonisolated let executor: LoopExecutor
     // Safe: it is accessed only through `core`, which checks that the caller is on the loop's thread.
-    private nonisolated(unsafe) let confined: LoopCore
+    private nonisolated(unsafe) let uncheckedCore: LoopCore
     private nonisolated let stopping = Atomic<Bool>(false)
 
     package init(name: String) throws(SystemError) {
         self.name = name
         executor = try LoopExecutor()
-        confined = LoopCore(epoll: executor.epoll.raw)
+        uncheckedCore = LoopCore(epoll: executor.epoll.raw)
     }
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }
@@ -35,7 +35,7 @@ package actor Loop {
     /// The state that only the loop's thread may access.
     nonisolated var core: LoopCore {
         executor.checkIsolated()
-        return confined
+        return uncheckedCore
     }
 
     // MARK: Starting and stopping
@@ -49,7 +49,7 @@ package actor Loop {
         pthread_setname_np(pthread_self(), String(name.prefix(15)))
         Activity.prepareThread()
         executor.adoptThread(true)
-        while !stopping.load(ordering: .relaxed) { turn() }
+        while !stopping.load(ordering: .relaxed) { runTurn() }
         executor.adoptThread(false)
     }
 
@@ -92,12 +92,12 @@ package actor Loop {
     @discardableResult
     package nonisolated func spawnLocal(_ body: @escaping () async -> Void) -> Task<Void, Never> {
         executor.checkIsolated()
-        let local = OnLoop(body)
+        let local = LoopConfined(body)
         // Detached, because it may outlive the caller and must not inherit its `ActivityScope`.
         return Task.detached(executorPreference: executor) { await self.run(local) }
     }
 
-    private func run(_ body: OnLoop<() async -> Void>) async { await body.value() }
+    private func run(_ body: LoopConfined<() async -> Void>) async { await body.value() }
 
     /// Like `other.post`, but batches the work until the end of this turn. A batch costs one lock and at most one wake-up.
     nonisolated func send(to other: Loop, _ work: @escaping @Sendable (isolated Loop) -> Void) {
@@ -105,10 +105,10 @@ package actor Loop {
     }
 
     /// Runs `work` at the end of every turn, after its events and jobs, for example to pass on a batch or flush output.
-    package nonisolated func addTurnHook(_ work: @escaping () -> Void) { core.hooks.append(work) }
+    package nonisolated func addTurnHook(_ work: @escaping () -> Void) { core.turnHooks.append(work) }
 
     /// Runs `work` once, at the end of the current turn, before the hooks.
-    package nonisolated func atEndOfTurn(_ work: @escaping () -> Void) { core.endOfTurn.append(work) }
+    package nonisolated func atEndOfTurn(_ work: @escaping () -> Void) { core.endOfTurnCallbacks.append(work) }
 
     /// Runs `work` at `instant` or soon after. This suits small numbers of timers; connections use the deadline wheel
     /// instead.
@@ -141,27 +141,31 @@ package actor Loop {
 
     // MARK: Variants for work that is isolated to the loop
 
-    package nonisolated func addTurnHook(_ work: @escaping (isolated Loop) -> Void) { addTurnHook(local(work)) }
+    package nonisolated func addTurnHook(_ work: @escaping (isolated Loop) -> Void) {
+        addTurnHook(assumingIsolation(work))
+    }
 
-    package nonisolated func atEndOfTurn(_ work: @escaping (isolated Loop) -> Void) { atEndOfTurn(local(work)) }
+    package nonisolated func atEndOfTurn(_ work: @escaping (isolated Loop) -> Void) {
+        atEndOfTurn(assumingIsolation(work))
+    }
 
     @discardableResult
     package nonisolated func timer(at instant: Instant, _ work: @escaping (isolated Loop) -> Void) -> TimerToken {
-        timer(at: instant, local(work))
+        timer(at: instant, assumingIsolation(work))
     }
 
-    private nonisolated func local(_ work: @escaping (isolated Loop) -> Void) -> () -> Void {
-        let local = OnLoop(work)
+    private nonisolated func assumingIsolation(_ work: @escaping (isolated Loop) -> Void) -> () -> Void {
+        let local = LoopConfined(work)
         return { [unowned self] in assumeIsolated { local.value($0) } }
     }
 
-    private nonisolated func turn() {
+    private nonisolated func runTurn() {
         let core = core
         let timeout = executor.hasReadyJobs || core.hasPostponed || !executor.prepareToSleep() ? 0 : core.timeout()
         core.poll(timeout: timeout)
         assumeIsolated { loop in
             let core = loop.core
-            for work in loop.executor.takeArrivals() { work(loop) }
+            for work in loop.executor.drainInbox() { work(loop) }
             let now = Clock.instant()
             core.fireDeadlines(at: now)
             while let work = core.timers.popDue(at: now) { work() }
@@ -170,12 +174,12 @@ package actor Loop {
         executor.runReadyJobs(limit: Loop.jobsPerTurn)
         assumeIsolated { loop in
             let core = loop.core
-            while !core.endOfTurn.isEmpty {
-                let works = core.endOfTurn
-                core.endOfTurn.removeAll(keepingCapacity: true)
+            while !core.endOfTurnCallbacks.isEmpty {
+                let works = core.endOfTurnCallbacks
+                core.endOfTurnCallbacks.removeAll(keepingCapacity: true)
                 for work in works { work() }
             }
-            for hook in core.hooks { hook() }
+            for hook in core.turnHooks { hook() }
         }
         core.flushWritten()
         core.flushOutboxes()
@@ -185,7 +189,7 @@ package actor Loop {
 /// Wraps a value that is confined to a loop, so that it can pass through an API that requires `Sendable`.
 // Sendable: the value never leaves the thread. It is wrapped on the loop, and unwrapped by code isolated to the same
 // loop.
-struct OnLoop<Value>: @unchecked Sendable {
+struct LoopConfined<Value>: @unchecked Sendable {
     let value: Value
     init(_ value: Value) { self.value = value }
 }

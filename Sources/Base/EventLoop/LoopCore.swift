@@ -6,23 +6,23 @@ internal import Primitives
 final class LoopCore {
     private let epoll: Int32
     private let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: Loop.eventsPerTurn)
-    private var slots = Slots()
+    private var slots = EventSourceTable()
     let pool = BufferPool()
     var timers = TimerHeap()
     private var wheel = DeadlineWheel(now: Clock.instant())
-    private var due: [UInt64] = []
-    var hooks: [() -> Void] = []
-    var endOfTurn: [() -> Void] = []
+    private var dueTokens: [UInt64] = []
+    var turnHooks: [() -> Void] = []
+    var endOfTurnCallbacks: [() -> Void] = []
     /// Tasks that used up their budget for this turn, and resume in the next.
     private var postponed: [UnsafeContinuation<Void, Never>] = []
     /// Connections that read through `whenReadable` and used up their budget for this turn.
-    private var unread: [UInt64] = []
+    private var postponedReadTokens: [UInt64] = []
     var handshakes = HandshakeBudget()
     /// The tokens of the connections whose queued output must be flushed at the end of the turn.
-    private var written: [UInt64] = []
+    private var pendingFlushTokens: [UInt64] = []
     /// This turn's work for other loops.
     private var outboxes: [(loop: Loop, work: [LoopExecutor.Work])] = []
-    private(set) var turn: UInt64 = 0
+    private(set) var turnNumber: UInt64 = 0
 
     init(epoll: Int32) { self.epoll = epoll }
 
@@ -31,7 +31,7 @@ final class LoopCore {
     // MARK: Events
 
     /// Delivers a descriptor's events to `source` until `unregister` is called with the returned token.
-    func register(_ source: Slots.Source, descriptor: Int32, events: UInt32) throws(SystemError) -> UInt64 {
+    func register(_ source: EventSourceTable.Source, descriptor: Int32, events: UInt32) throws(SystemError) -> UInt64 {
         let token = slots.add(source)
         var event = epoll_event(events: events, data: epoll_data_t(u64: token))
         guard epoll_ctl(epoll, EPOLL_CTL_ADD, descriptor, &event) == 0 else {
@@ -44,11 +44,11 @@ final class LoopCore {
 
     /// Stops a descriptor's events. Call this before the descriptor is closed.
     func unregister(_ token: UInt64, descriptor: Int32) {
-        forget(token)
+        releaseSlot(token)
         stopEvents(of: descriptor)
     }
 
-    func forget(_ token: UInt64) { slots.remove(token) }
+    func releaseSlot(_ token: UInt64) { slots.remove(token) }
 
     func stopEvents(of descriptor: Int32) { epoll_ctl(epoll, EPOLL_CTL_DEL, descriptor, nil) }
 
@@ -58,11 +58,11 @@ final class LoopCore {
     /// Waits for events, and dispatches them to their sources.
     func poll(timeout: Int32) {
         let count = epoll_wait(epoll, events, Int32(Loop.eventsPerTurn), timeout)
-        turn &+= 1
+        turnNumber &+= 1
         guard count > 0 else { return }
         for index in 0..<Int(count) {
             let event = events[index]
-            guard event.data.u64 != Slots.wakeUp, let source = slots[event.data.u64] else { continue }
+            guard event.data.u64 != EventSourceTable.wakeUpToken, let source = slots[event.data.u64] else { continue }
             switch source {
             case .connection(let connection): connection.takeUnretainedValue().handleEvents(event.events)
             case .listener(let listener): listener.takeUnretainedValue().handleEvents()
@@ -87,38 +87,38 @@ final class LoopCore {
     func scheduleDeadlineCheck(_ token: UInt64, at instant: Instant) -> Instant { wheel.add(token, at: instant) }
 
     func fireDeadlines(at now: Instant) {
-        wheel.takeDue(at: now, into: &due)
-        for token in due { slots.connection(token)?.checkDeadlines(at: now) }
-        due.removeAll(keepingCapacity: due.count < 1024)
+        wheel.takeDue(at: now, into: &dueTokens)
+        for token in dueTokens { slots.connection(token)?.checkDeadlines(at: now) }
+        dueTokens.removeAll(keepingCapacity: dueTokens.count < 1024)
     }
 
     // MARK: Turns
 
-    var hasPostponed: Bool { !postponed.isEmpty || !unread.isEmpty || handshakes.hasWaiting }
+    var hasPostponed: Bool { !postponed.isEmpty || !postponedReadTokens.isEmpty || handshakes.hasWaiting }
 
     func postpone(_ task: UnsafeContinuation<Void, Never>) { postponed.append(task) }
 
-    func readInNextTurn(_ token: UInt64) { unread.append(token) }
+    func readInNextTurn(_ token: UInt64) { postponedReadTokens.append(token) }
 
     func resumePostponed() {
-        handshakes.turn()
-        if !unread.isEmpty {
-            let tokens = unread
-            unread = []
-            for token in tokens { slots.connection(token)?.read() }
+        handshakes.beginTurn()
+        if !postponedReadTokens.isEmpty {
+            let tokens = postponedReadTokens
+            postponedReadTokens = []
+            for token in tokens { slots.connection(token)?.notifyReader() }
         }
         guard !postponed.isEmpty else { return }
         for task in postponed { task.resume() }
         postponed.removeAll(keepingCapacity: true)
     }
 
-    func scheduleFlush(_ token: UInt64) { written.append(token) }
+    func scheduleFlush(_ token: UInt64) { pendingFlushTokens.append(token) }
 
     /// Sends each connection's unflushed output at the end of the turn, in one system call per connection.
     func flushWritten() {
-        guard !written.isEmpty else { return }
-        for token in written { slots.connection(token)?.flushAtEndOfTurn() }
-        written.removeAll(keepingCapacity: true)
+        guard !pendingFlushTokens.isEmpty else { return }
+        for token in pendingFlushTokens { slots.connection(token)?.flushAtEndOfTurn() }
+        pendingFlushTokens.removeAll(keepingCapacity: true)
     }
 
     func send(_ work: @escaping LoopExecutor.Work, to loop: Loop) {

@@ -4,7 +4,7 @@ internal import Synchronization
 
 /// Runs a loop's tasks. It is both the serial executor of the loop's actor and the tasks' preferred executor, so a task
 /// never leaves the thread. A serial executor alone would send every resumption through the global thread pool.
-// Sendable: `inbox` is under a lock, `ready` and `next` are touched only on the loop's own thread, and the descriptors never change.
+// Sendable: `inbox` is under a lock, `ready` and `nextJobIndex` are touched only on the loop's own thread, and the descriptors never change.
 final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     typealias Work = @Sendable (isolated Loop) -> Void
 
@@ -16,12 +16,12 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     }
 
     private let inbox = Mutex(Inbox())
-    private let arrived = Atomic<Bool>(false)
+    private let hasInboxItems = Atomic<Bool>(false)
     let epoll: Descriptor
     private let wakeUp: Descriptor
 
     private var ready: [UnownedJob] = []
-    private var next = 0
+    private var nextJobIndex = 0
 
     init() throws(SystemError) {
         let epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
@@ -31,7 +31,8 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
         guard wakeUp >= 0 else { throw SystemError("eventfd") }
         self.wakeUp = Descriptor(owning: wakeUp)
         // The eventfd is edge-triggered and each write is an edge, so its counter never needs to be read.
-        var event = epoll_event(events: EPOLLIN.rawValue | EPOLLET.rawValue, data: epoll_data_t(u64: Slots.wakeUp))
+        var event = epoll_event(
+            events: EPOLLIN.rawValue | EPOLLET.rawValue, data: epoll_data_t(u64: EventSourceTable.wakeUpToken))
         guard epoll_ctl(epoll, EPOLL_CTL_ADD, wakeUp, &event) == 0 else { throw SystemError("epoll_ctl") }
     }
 
@@ -42,7 +43,7 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
         if isCurrent {
             ready.append(job)
         } else {
-            put { $0.jobs.append(job) }
+            updateInboxAndWake { $0.jobs.append(job) }
         }
     }
 
@@ -65,17 +66,17 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     // MARK: From other threads
 
     func post(_ work: @escaping Work) {
-        put { $0.work.append(work) }
+        updateInboxAndWake { $0.work.append(work) }
     }
 
     func post(all work: [Work]) {
-        put { if $0.work.isEmpty { $0.work = work } else { $0.work += work } }
+        updateInboxAndWake { if $0.work.isEmpty { $0.work = work } else { $0.work += work } }
     }
 
-    private func put(_ change: (inout Inbox) -> Void) {
+    private func updateInboxAndWake(_ change: (inout Inbox) -> Void) {
         let wake = inbox.withLock { inbox in
             change(&inbox)
-            arrived.store(true, ordering: .releasing)
+            hasInboxItems.store(true, ordering: .releasing)
             defer { inbox.asleep = false }
             return inbox.asleep
         }
@@ -91,10 +92,10 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     }
 
     /// Moves the jobs from other threads to the ready queue, and returns the posted closures.
-    func takeArrivals() -> [Work] {
-        guard arrived.load(ordering: .acquiring) else { return [] }
+    func drainInbox() -> [Work] {
+        guard hasInboxItems.load(ordering: .acquiring) else { return [] }
         return inbox.withLock { inbox in
-            arrived.store(false, ordering: .relaxed)
+            hasInboxItems.store(false, ordering: .relaxed)
             ready.append(contentsOf: inbox.jobs)
             inbox.jobs.removeAll(keepingCapacity: true)
             defer { inbox.work = [] }
@@ -104,24 +105,24 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
 
     // MARK: On the loop's thread
 
-    var hasReadyJobs: Bool { next < ready.count }
+    var hasReadyJobs: Bool { nextJobIndex < ready.count }
 
     /// Runs up to `limit` ready jobs, including those that become ready meanwhile.
     func runReadyJobs(limit: Int) {
         let serial = asUnownedSerialExecutor()
         let task = UnownedTaskExecutor(ordinary: self)
         var left = limit
-        while next < ready.count, left > 0 {
-            let job = ready[next]
-            next += 1
+        while nextJobIndex < ready.count, left > 0 {
+            let job = ready[nextJobIndex]
+            nextJobIndex += 1
             left -= 1
             job.runSynchronously(isolatedTo: serial, taskExecutor: task)
         }
-        if next == ready.count {
+        if nextJobIndex == ready.count {
             ready.removeAll(keepingCapacity: true)
         } else {
-            ready.removeSubrange(..<next)
+            ready.removeSubrange(..<nextJobIndex)
         }
-        next = 0
+        nextJobIndex = 0
     }
 }

@@ -3,7 +3,7 @@ internal import Synchronization
 /// Worker event loops to which other loops offload expensive connection work: TLS, and the system calls of large transfers.
 package final class LoopPool: Sendable {
     private let loops: [Loop]
-    private let assigned = Atomic(0)
+    private let roundRobinCounter = Atomic(0)
 
     package init(count: Int) throws(SystemError) {
         var loops: [Loop] = []
@@ -20,7 +20,7 @@ package final class LoopPool: Sendable {
         self.loops = loops
     }
 
-    func nextLoop() -> Loop { loops[assigned.wrappingAdd(1, ordering: .relaxed).oldValue % loops.count] }
+    func nextLoop() -> Loop { loops[roundRobinCounter.wrappingAdd(1, ordering: .relaxed).oldValue % loops.count] }
 
     /// Waits until the pool has processed all earlier requests from `home`, such as sending last replies. Call this on
     /// `home`.

@@ -26,7 +26,8 @@ extension IPAddress {
     /// Whether this machine certainly lacks the address.
     package var isUnassigned: Bool {
         let local = SocketAddress.ip(self, port: 0)
-        guard let descriptor = try? Descriptor.stream(family: local.family, { ConnectionError.system($0) }) else {
+        guard let descriptor = try? Descriptor.makeStreamSocket(family: local.family, { ConnectionError.system($0) })
+        else {
             return false
         }
         return local.withRaw { Glibc.bind(descriptor.raw, $0, $1) == 0 ? 0 : errno } == EADDRNOTAVAIL

@@ -2,7 +2,7 @@ internal import CLinux
 
 /// Estimates the packet loss of a TCP connection from the kernel's retransmission counters, over the last few samples.
 package struct PacketLoss: Sendable {
-    private static let window = 6
+    private static let windowSampleCount = 6
     /// With fewer retransmissions than this, as on an idle connection, the estimate is unreliable and 0 is reported.
     private static let minimumRetransmissions: UInt32 = 10
 
@@ -13,16 +13,18 @@ package struct PacketLoss: Sendable {
 
     package mutating func sample(_ connection: Connection) {
         var (sent, retransmitted): (UInt32, UInt32) = (0, 0)
-        guard connection.isOpen, baton_tcp_segments(connection.raw, &sent, &retransmitted) == 0 else { return }
+        guard connection.isOpen, baton_tcp_segments(connection.rawDescriptor, &sent, &retransmitted) == 0 else {
+            return
+        }
         add(sent: sent, retransmitted: retransmitted)
     }
 
     package mutating func add(sent: UInt32, retransmitted: UInt32) {
-        samples = samples.suffix(PacketLoss.window) + [(sent, retransmitted)]
+        samples = samples.suffix(PacketLoss.windowSampleCount) + [(sent, retransmitted)]
     }
 
     /// The share of segments that were retransmissions, from 0 to 1.
-    package var share: Double {
+    package var lossRatio: Double {
         let (first, last) = (samples[0], samples[samples.count - 1])
         let (sent, retransmitted) = (last.sent &- first.sent, last.retransmitted &- first.retransmitted)
         guard retransmitted >= PacketLoss.minimumRetransmissions else { return 0 }

@@ -7,25 +7,25 @@ internal import Primitives
 // Sendable: after `init`, its variables are used only on `loop`.
 final class PooledSocket: @unchecked Sendable {
     let loop: Loop
-    private let home: Loop
-    /// Identifies the connection on `home`, the loop that the socket was moved from.
+    private let homeLoop: Loop
+    /// Identifies the connection on `homeLoop`, the loop that the socket was moved from.
     private let token: UInt64
     /// Stays open until `close`, even after an error, because the home loop still sets socket options on this descriptor.
     private var descriptor: Descriptor?
     private(set) var connection: Connection?
-    private var written = 0
+    private var writtenByteCount = 0
     private var isAwaitingPermit = false
 
     /// A connection's unread input on its way to another loop.
     // Sendable: filled on one loop, and then used only on the other.
     final class Input: @unchecked Sendable {
         var bytes = StreamBuffer()
-        let step: Connection.Step
-        let isFull: Bool
+        let step: Connection.IOResult
+        let didFillBuffer: Bool
 
-        init(_ step: Connection.Step, from connection: Connection) {
+        init(_ step: Connection.IOResult, from connection: Connection) {
             self.step = step
-            isFull = connection.readsLarge
+            didFillBuffer = connection.usesLargeReads
             guard !connection.input.isEmpty else {
                 connection.input.release(to: connection.core.pool)
                 return
@@ -38,8 +38,8 @@ final class PooledSocket: @unchecked Sendable {
     init(_ descriptor: consuming Descriptor?, of connection: Connection, on loop: Loop) {
         self.descriptor = descriptor
         self.loop = loop
-        home = connection.loop
-        token = connection.token
+        homeLoop = connection.loop
+        token = connection.epollToken
     }
 
     func open(_ raw: Int32, peer: SocketAddress) {
@@ -48,11 +48,11 @@ final class PooledSocket: @unchecked Sendable {
             // Try the socket at once instead of waiting for epoll. If it is not ready, that wastes only one system call.
             (connection.readable, connection.writable) = (true, true)
             connection.honoursCancellation = false
-            connection.whenPeerEnds = { [unowned self] in report { $0.peerEnded() } }
-            connection.whenConditionFails = { [unowned self] in requestPermit() }
+            connection.whenPeerEnds = { [unowned self] in reportToHomeLoop { $0.handlePeerEnd() } }
+            connection.whenSendConditionFails = { [unowned self] in requestPermit() }
             self.connection = connection
         } catch {
-            report { $0.shut(error) }
+            reportToHomeLoop { $0.tearDown(error) }
         }
     }
 
@@ -64,7 +64,7 @@ final class PooledSocket: @unchecked Sendable {
     }
 
     func read(large: Bool) {
-        connection?.readsLarge = large
+        connection?.usesLargeReads = large
         connection?.whenReadable = { [unowned self] in receive() }
         receive()
     }
@@ -75,36 +75,36 @@ final class PooledSocket: @unchecked Sendable {
         if case .wouldBlock = step { return }
         connection.whenReadable = nil
         let input = Input(step, from: connection)
-        report { $0.inputArrived(input) }
+        reportToHomeLoop { $0.inputArrived(input) }
     }
 
     /// - Parameter permit: The deadline for sending the bytes. To send later, the home loop must first recheck `sendCondition`.
     func write(_ bytes: ArraySlice<UInt8>, permit: Instant?) {
         if let permit { connection?.sendCondition = { $0 <= permit } }
-        written += bytes.count
+        writtenByteCount += bytes.count
         connection?.write(bytes)
     }
 
     private func requestPermit() {
         guard !isAwaitingPermit else { return }
         isAwaitingPermit = true
-        report { $0.renewPermit() }
+        reportToHomeLoop { $0.renewSendPermit() }
     }
 
     func renew(permit: Instant) {
         isAwaitingPermit = false
         guard let connection, connection.sendCondition != nil else { return }
         connection.sendCondition = { $0 <= permit }
-        connection.becameWritable()
+        connection.handleWritable()
     }
 
     /// Runs `work` on the home loop, unless the connection has closed there. Each report also carries the count of
     /// bytes sent.
-    func report(_ work: @escaping @Sendable (Connection) -> Void = { _ in }) {
-        let (sent, failure) = (written - (connection?.queuedOutput ?? 0), connection?.writeFailure)
-        loop.send(to: home) { [token] home in
+    func reportToHomeLoop(_ work: @escaping @Sendable (Connection) -> Void = { _ in }) {
+        let (sent, failure) = (writtenByteCount - (connection?.queuedByteCount ?? 0), connection?.writeFailure)
+        loop.send(to: homeLoop) { [token] home in
             guard let connection = home.core.connection(token) else { return }
-            connection.proxy?.sent = sent
+            connection.proxy?.sentByteCount = sent
             if let failure { connection.failWriting(failure) }
             work(connection)
         }

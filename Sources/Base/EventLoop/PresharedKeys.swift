@@ -41,12 +41,12 @@ package struct PresharedKey: Hashable, Sendable {
 package final class PresharedTLSContext: @unchecked Sendable {
     let server: OpaquePointer
     let client: OpaquePointer
-    package let names: [String]
+    package let keyNames: [String]
 
     package init(_ keys: [PresharedKey]) throws(TLSConfigurationError) {
         guard !keys.isEmpty else { throw TLSConfigurationError(description: "no pre-shared key is configured") }
-        names = keys.map(\.name)
-        let held = HeldKeys(keys)
+        keyNames = keys.map(\.name)
+        let held = RetainedKeys(keys)
         server = try PresharedTLSContext.make(TLS_server_method(), held)
         do {
             client = try PresharedTLSContext.make(TLS_client_method(), held)
@@ -66,13 +66,13 @@ package final class PresharedTLSContext: @unchecked Sendable {
     }
 
     private static func make(
-        _ method: OpaquePointer?, _ held: HeldKeys
+        _ method: OpaquePointer?, _ held: RetainedKeys
     ) throws(TLSConfigurationError) -> OpaquePointer {
         ERR_clear_error()
         let context = try makeContext(method)
-        // The context now holds a reference to the keys, which the free callback of `HeldKeys.index` releases.
+        // The context now holds a reference to the keys, which the free callback of `RetainedKeys.exDataIndex` releases.
         let reference = Unmanaged.passRetained(held)
-        guard SSL_CTX_set_ex_data(context, HeldKeys.index, reference.toOpaque()) == 1 else {
+        guard SSL_CTX_set_ex_data(context, RetainedKeys.exDataIndex, reference.toOpaque()) == 1 else {
             reference.release()
             SSL_CTX_free(context)
             throw TLSConfigurationError(description: "OpenSSL: \(takeTLSErrors())")
@@ -87,33 +87,33 @@ package final class PresharedTLSContext: @unchecked Sendable {
 
 /// The keys in the form that OpenSSL's callbacks use. The `SSL_CTX` retains them for as long as any of its connections exists,
 /// because the key name that a client offers must stay valid throughout the handshake.
-private final class HeldKeys {
-    struct Held {
+private final class RetainedKeys {
+    struct RetainedKey {
         let name: UnsafeMutableBufferPointer<UInt8>
         let key: [UInt8]
         var text: String { String(decoding: name, as: UTF8.self) }
     }
 
     /// The `ex_data` index under which a context stores its keys.
-    static let index = CRYPTO_get_ex_new_index(
+    static let exDataIndex = CRYPTO_get_ex_new_index(
         CRYPTO_EX_INDEX_SSL_CTX, 0, nil, nil, nil,
-        { _, held, _, _, _, _ in if let held { Unmanaged<HeldKeys>.fromOpaque(held).release() } })
+        { _, held, _, _, _, _ in if let held { Unmanaged<RetainedKeys>.fromOpaque(held).release() } })
 
-    let keys: [Held]
+    let keys: [RetainedKey]
 
     init(_ keys: [PresharedKey]) {
         self.keys = keys.map { key in
             let name = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: key.name.utf8.count)
             _ = name.initialize(from: key.name.utf8)
-            return Held(name: name, key: key.key)
+            return RetainedKey(name: name, key: key.key)
         }
     }
 
     deinit { for key in keys { key.name.deallocate() } }
 
-    static func of(_ ssl: OpaquePointer) -> HeldKeys? {
-        SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), index).map {
-            Unmanaged<HeldKeys>.fromOpaque($0).takeUnretainedValue()
+    static func of(_ ssl: OpaquePointer) -> RetainedKeys? {
+        SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), exDataIndex).map {
+            Unmanaged<RetainedKeys>.fromOpaque($0).takeUnretainedValue()
         }
     }
 }
@@ -137,7 +137,7 @@ private func useKey(
     _ ssl: OpaquePointer?, _ hash: OpaquePointer?, _ name: UnsafeMutablePointer<UnsafePointer<UInt8>?>?,
     _ nameSize: UnsafeMutablePointer<Int>?, _ session: UnsafeMutablePointer<OpaquePointer?>?
 ) -> Int32 {
-    guard let ssl, let name, let nameSize, let session, let first = HeldKeys.of(ssl)?.keys.first,
+    guard let ssl, let name, let nameSize, let session, let first = RetainedKeys.of(ssl)?.keys.first,
         let made = makeSession(ssl, first.key)
     else { return 0 }
     name.pointee = UnsafePointer(first.name.baseAddress)
@@ -155,7 +155,7 @@ private func findKey(
     guard let ssl, let session else { return 0 }
     session.pointee = nil
     let offered = UnsafeBufferPointer(start: name, count: size)
-    guard let found = HeldKeys.of(ssl)?.keys.first(where: { $0.name.elementsEqual(offered) }) else { return 1 }
+    guard let found = RetainedKeys.of(ssl)?.keys.first(where: { $0.name.elementsEqual(offered) }) else { return 1 }
     session.pointee = makeSession(ssl, found.key)
     TLSStream.of(ssl)?.presharedKeyName = found.text
     return session.pointee == nil ? 0 : 1

@@ -20,7 +20,7 @@ extension Connection {
     /// Upgrades to TLS 1.3 with a pre-shared key. Only a peer with the key can read what is written afterwards. A
     /// failure closes the connection.
     ///
-    /// - Returns: The key's name (`PresharedTLSContext.names`).
+    /// - Returns: The key's name (`PresharedTLSContext.keyNames`).
     @discardableResult
     package func startTLS(
         preshared context: PresharedTLSContext, as role: PresharedTLSRole, deadline: Instant
@@ -28,11 +28,11 @@ extension Connection {
         var tried: TLSStream?
         do throws(ConnectionError) {
             try await prepareForTLS(deadline: deadline)
-            let stream = try TLSStream(preshared: context, as: role, descriptor: raw)
+            let stream = try TLSStream(preshared: context, as: role, descriptor: rawDescriptor)
             tried = stream
             try await performHandshake(stream, deadline: deadline) { () throws(ConnectionError) in stream.handshake() }
         } catch {
-            throw PresharedTLSError(error, tried?.failureReason ?? 0, ended: tried?.wire.pointee.ended == 1)
+            throw PresharedTLSError(error, tried?.failureReason ?? 0, ended: tried?.socketBIOState.pointee.ended == 1)
         }
         guard let tried, tried.usedPresharedKey, let name = tried.presharedKeyName else {
             close()
@@ -44,28 +44,28 @@ extension Connection {
     /// Limits the unsent bytes that the kernel buffers (TCP_NOTSENT_LOWAT), so that urgent data does not queue behind
     /// them.
     package func limitUnsent(to bytes: Int) {
-        set(Int32(TCP_NOTSENT_LOWAT), level: Int32(IPPROTO_TCP), to: Int32(bytes))
+        setSocketOption(Int32(TCP_NOTSENT_LOWAT), level: Int32(IPPROTO_TCP), to: Int32(bytes))
     }
 
     /// Makes the connection fail (`reset` with ETIMEDOUT) if the peer acknowledges nothing for this long, even while it
     /// is idle.
-    package func giveUp(after silence: Duration) {
-        set(Int32(TCP_USER_TIMEOUT), level: Int32(IPPROTO_TCP), to: Int32(clamping: silence.milliseconds))
+    package func failIfUnacknowledged(after silence: Duration) {
+        setSocketOption(Int32(TCP_USER_TIMEOUT), level: Int32(IPPROTO_TCP), to: Int32(clamping: silence.milliseconds))
         let seconds = Int32(clamping: max(1, silence.milliseconds / 4000))
-        set(SO_KEEPALIVE, level: SOL_SOCKET, to: 1)
-        set(Int32(TCP_KEEPIDLE), level: Int32(IPPROTO_TCP), to: seconds)
-        set(Int32(TCP_KEEPINTVL), level: Int32(IPPROTO_TCP), to: seconds)
-        set(Int32(TCP_KEEPCNT), level: Int32(IPPROTO_TCP), to: 3)
+        setSocketOption(SO_KEEPALIVE, level: SOL_SOCKET, to: 1)
+        setSocketOption(Int32(TCP_KEEPIDLE), level: Int32(IPPROTO_TCP), to: seconds)
+        setSocketOption(Int32(TCP_KEEPINTVL), level: Int32(IPPROTO_TCP), to: seconds)
+        setSocketOption(Int32(TCP_KEEPCNT), level: Int32(IPPROTO_TCP), to: 3)
     }
 
     /// Whether the socket is connected to itself. Connecting to an unused local port can pick that same port as the
     /// source, which TCP treats as a simultaneous open (RFC 9293 §3.5). It means that nothing is listening there.
     package var isConnectedToItself: Bool { isOpen && local == peer }
 
-    func set(_ option: Int32, level: Int32, to value: Int32) {
+    func setSocketOption(_ option: Int32, level: Int32, to value: Int32) {
         guard isOpen, case .ip = peer else { return }
         var value = value
-        setsockopt(raw, level, option, &value, socklen_t(MemoryLayout<Int32>.size))
+        setsockopt(rawDescriptor, level, option, &value, socklen_t(MemoryLayout<Int32>.size))
     }
 }
 

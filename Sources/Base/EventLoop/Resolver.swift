@@ -22,27 +22,27 @@ package enum ResolveError: Error, Hashable, Sendable, CustomStringConvertible {
 /// thread.
 package final class Resolver: Sendable {
     /// The limit on threads, which start on demand. If a hanging name service blocks them all, queued lookups time out.
-    static let threads = 4
+    static let maximumThreads = 4
     static let maximumWaiting = 1024
     static let timeout = Duration.seconds(5)
 
     private struct Queue {
         var waiting: [Lookup] = []
-        var idle = 0
-        var started = 0
+        var idleThreadCount = 0
+        var startedThreadCount = 0
     }
 
     private let queue = Mutex(Queue())
     private let loop: Loop
     /// An eventfd semaphore that counts the queued lookups. Idle threads block reading it.
-    private let pendingCount: Descriptor
+    private let lookupSemaphore: Descriptor
 
     /// - Parameter loop: Runs the timers for the lookups' timeouts.
     package init(on loop: Loop) throws(SystemError) {
         self.loop = loop
         let raw = eventfd(0, Int32(EFD_CLOEXEC | EFD_SEMAPHORE))
         guard raw >= 0 else { throw SystemError("eventfd") }
-        pendingCount = Descriptor(owning: raw)
+        lookupSemaphore = Descriptor(owning: raw)
     }
 
     /// The addresses of a host, in the system's order of preference. An IP address literal is returned without a
@@ -65,16 +65,20 @@ package final class Resolver: Sendable {
         let (accepted, grows) = queue.withLock { queue in
             guard queue.waiting.count < Resolver.maximumWaiting else { return (false, false) }
             queue.waiting.append(lookup)
-            guard queue.waiting.count > queue.idle, queue.started < Resolver.threads else { return (true, false) }
-            queue.started += 1
+            guard queue.waiting.count > queue.idleThreadCount, queue.startedThreadCount < Resolver.maximumThreads else {
+                return (true, false)
+            }
+            queue.startedThreadCount += 1
             return (true, true)
         }
         guard accepted else {
             return lookup.answer.finish(
                 .failure(.failed(host: lookup.host, reason: "too many DNS lookups in progress")))
         }
-        if grows, (try? detachThread { self.work() }) == nil { queue.withLock { $0.started -= 1 } }
-        eventfd_write(pendingCount.raw, 1)
+        if grows, (try? detachThread { self.runWorkerThread() }) == nil {
+            queue.withLock { $0.startedThreadCount -= 1 }
+        }
+        eventfd_write(lookupSemaphore.raw, 1)
         loop.post { loop in
             loop.timer(at: Clock.instant() + Resolver.timeout) {
                 lookup.answer.finish(.failure(.timedOut(host: lookup.host)))
@@ -83,22 +87,22 @@ package final class Resolver: Sendable {
     }
 
     /// The main function of a resolver thread. It never returns.
-    private func work() {
+    private func runWorkerThread() {
         pthread_setname_np(pthread_self(), "resolver")
         while true {
-            queue.withLock { $0.idle += 1 }
+            queue.withLock { $0.idleThreadCount += 1 }
             var count: eventfd_t = 0
-            while eventfd_read(pendingCount.raw, &count) != 0 {}
+            while eventfd_read(lookupSemaphore.raw, &count) != 0 {}
             let lookup = queue.withLock { queue in
-                queue.idle -= 1
+                queue.idleThreadCount -= 1
                 return queue.waiting.isEmpty ? nil : queue.waiting.removeFirst()
             }
             // Skip a lookup that timed out or was cancelled while it was queued.
-            if let lookup, !lookup.answer.isOver { lookup.answer.finish(Resolver.ask(lookup)) }
+            if let lookup, !lookup.answer.isFinished { lookup.answer.finish(Resolver.resolveBlocking(lookup)) }
         }
     }
 
-    private static func ask(_ lookup: Lookup) -> Result<[SocketAddress], ResolveError> {
+    private static func resolveBlocking(_ lookup: Lookup) -> Result<[SocketAddress], ResolveError> {
         var addresses: [SocketAddress] = []
         do throws(ResolveError) {
             for case .ip(let address, _) in try SocketAddress.lookUp(lookup.host, port: nil) {

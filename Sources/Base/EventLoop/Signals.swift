@@ -11,13 +11,13 @@ package final class Signals {
     /// Blocks SIGTERM, SIGINT and SIGHUP so that `Signals` can read them, and ignores SIGPIPE so that writes fail with
     /// an error. Call this before any thread starts, so that all threads inherit the mask.
     package static func block() {
-        var set = handled
+        var set = handledSignals
         pthread_sigmask(SIG_BLOCK, &set, nil)
         signal(SIGPIPE, SIG_IGN)
     }
 
     package init(on loop: Loop) throws(SystemError) {
-        var set = Signals.handled
+        var set = Signals.handledSignals
         let raw = signalfd(-1, &set, Int32(SFD_CLOEXEC | SFD_NONBLOCK))
         guard raw >= 0 else { throw SystemError("signalfd") }
         descriptor = Descriptor(owning: raw)
@@ -48,7 +48,7 @@ package final class Signals {
         continuation?.resume()
     }
 
-    private static var handled: sigset_t {
+    private static var handledSignals: sigset_t {
         var set = sigset_t()
         sigemptyset(&set)
         for number in [SIGTERM, SIGINT, SIGHUP] { sigaddset(&set, number) }

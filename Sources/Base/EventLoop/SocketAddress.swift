@@ -22,7 +22,7 @@ package enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
     /// Parses `127.0.0.1:25`, `[::1]:25` or `/path`. For host names, use `Resolver`.
     package init?(_ text: String) {
         if text.hasPrefix("/") {
-            guard text.utf8.count < SocketAddress.maximumPath else { return nil }
+            guard text.utf8.count < SocketAddress.maximumUnixPathBytes else { return nil }
             self = .unix(text)
             return
         }
@@ -43,7 +43,7 @@ package enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// The longest path that fits `sockaddr_un`, with its final zero.
-    static let maximumPath = 108
+    static let maximumUnixPathBytes = 108
 
     package var address: IPAddress? {
         if case .ip(let address, _) = self { address } else { nil }
@@ -102,12 +102,12 @@ extension SocketAddress {
                 if case .v6(_, _, let interface) = address { scope = interface }
                 let raw = sockaddr_in6(
                     sin6_family: sa_family_t(AF_INET6), sin6_port: port.bigEndian, sin6_flowinfo: 0,
-                    sin6_addr: address.six, sin6_scope_id: scope)
+                    sin6_addr: address.in6Address, sin6_scope_id: scope)
                 bytes.storeBytes(of: raw, as: sockaddr_in6.self)
                 length = MemoryLayout<sockaddr_in6>.size
             case .unix(let path):
                 bytes.storeBytes(of: sa_family_t(AF_UNIX), as: sa_family_t.self)
-                let name = Array(path.utf8.prefix(SocketAddress.maximumPath - 1))
+                let name = Array(path.utf8.prefix(SocketAddress.maximumUnixPathBytes - 1))
                 UnsafeMutableRawBufferPointer(rebasing: bytes[2...]).copyBytes(from: name)
                 length = 2 + name.count + 1
             }

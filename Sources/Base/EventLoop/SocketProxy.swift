@@ -5,29 +5,29 @@ internal import Primitives
 /// Requests to the pool and the pool's reports stay in order. Each turn sends one batch to each other loop (`Loop.send`).
 final class SocketProxy {
     /// How long the pool may send output that has a `sendCondition` before the connection's loop must recheck that condition.
-    static let permitTime = Duration.milliseconds(50)
+    static let sendPermitDuration = Duration.milliseconds(50)
 
-    private let home: Loop
+    private let homeLoop: Loop
     private let socket: PooledSocket
     var tls: TLSInfo?
     /// A read was requested, and its result has not been consumed.
     var isReading = false
     var input: PooledSocket.Input?
     /// The `sendCondition` of the last output that had one.
-    var condition: ((Instant) -> Bool)?
-    private var written = 0
+    var sendCondition: ((Instant) -> Bool)?
+    private var writtenByteCount = 0
     /// The number of bytes sent, as of the pool's last report.
-    var sent = 0
+    var sentByteCount = 0
 
     init(for socket: PooledSocket, on home: Loop) {
         self.socket = socket
-        self.home = home
+        self.homeLoop = home
     }
 
-    var unsent: Int { written - sent }
+    var unsentByteCount: Int { writtenByteCount - sentByteCount }
 
     func request(_ work: @escaping @Sendable (PooledSocket) -> Void) {
-        home.send(to: socket.loop) { [socket] _ in work(socket) }
+        homeLoop.send(to: socket.loop) { [socket] _ in work(socket) }
     }
 
     func read(large: Bool) {
@@ -37,7 +37,7 @@ final class SocketProxy {
     }
 
     func write(_ bytes: ArraySlice<UInt8>, permit: Instant? = nil) {
-        written += bytes.count
+        writtenByteCount += bytes.count
         request { $0.write(bytes, permit: permit) }
     }
 
@@ -46,11 +46,11 @@ final class SocketProxy {
         _ operation: @escaping @Sendable (Connection) async throws(ConnectionError) -> Value
     ) async throws(ConnectionError) -> Value {
         let result: Result<Value, ConnectionError> = await withUnsafeContinuation { continuation in
-            request { [home] socket in
+            request { [homeLoop] socket in
                 socket.loop.spawnLocal {
                     let result = await SocketProxy.result(of: operation, on: socket.connection)
-                    socket.report()
-                    socket.loop.send(to: home) { _ in continuation.resume(returning: result) }
+                    socket.reportToHomeLoop()
+                    socket.loop.send(to: homeLoop) { _ in continuation.resume(returning: result) }
                 }
             }
         }

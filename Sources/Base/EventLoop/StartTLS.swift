@@ -5,7 +5,7 @@ extension Connection {
     /// input read before the handshake is discarded, because an attacker may have injected it (RFC 3207 §6,
     /// CVE-2011-0411). Plaintext that is still in the socket makes the handshake fail.
     package func startTLS(
-        server: TLSServerContext, clients: TLSClientCheck? = nil, deadline: Instant
+        server: TLSServerContext, clients: ClientCertificatePolicy? = nil, deadline: Instant
     ) async throws(ConnectionError) {
         try await prepareForTLS(deadline: deadline)
         try await serveTLS(server, clients, deadline)
@@ -13,8 +13,8 @@ extension Connection {
 
     /// Starts implicit TLS as the server (RFC 8314 §3). Input that has already been read, as after a load balancer's
     /// PROXY header, is treated as the start of the handshake.
-    package func beginTLS(
-        server: TLSServerContext, clients: TLSClientCheck? = nil, deadline: Instant
+    package func startImplicitTLS(
+        server: TLSServerContext, clients: ClientCertificatePolicy? = nil, deadline: Instant
     ) async throws(ConnectionError) {
         precondition(stream == nil && output.isEmpty, "something was said in the clear")
         try await serveTLS(server, clients, deadline)
@@ -32,13 +32,13 @@ extension Connection {
             }
         }
         let stream = try closingOnFailure { () throws(ConnectionError) in
-            try TLSStream(client: client, name: serverName, verification: verify, peer: peer, descriptor: raw)
+            try TLSStream(client: client, name: serverName, verification: verify, peer: peer, descriptor: rawDescriptor)
         }
         try await performHandshake(stream, deadline: deadline) { () throws(ConnectionError) in stream.handshake() }
     }
 
     private func serveTLS(
-        _ server: TLSServerContext, _ clients: TLSClientCheck?, _ deadline: Instant
+        _ server: TLSServerContext, _ clients: ClientCertificatePolicy?, _ deadline: Instant
     ) async throws(ConnectionError) {
         if let proxy = moveToPool() {
             let ahead = input.withUnreadBytes { Array($0) }
@@ -50,7 +50,7 @@ extension Connection {
         }
         let stream = try closingOnFailure { () throws(ConnectionError) in
             try input.withUnreadBytes { ahead throws(ConnectionError) in
-                try TLSStream(server: server, clients: clients, ahead: ahead, descriptor: raw)
+                try TLSStream(server: server, clients: clients, prereadBytes: ahead, descriptor: rawDescriptor)
             }
         }
         input.consumeAll()
@@ -69,19 +69,19 @@ extension Connection {
     func performHandshake(
         _ stream: TLSStream, deadline: Instant, step: () async throws(ConnectionError) -> TLSStream.Step
     ) async throws(ConnectionError) {
-        handOver(to: stream)
+        transferReadiness(to: stream)
         do throws(ConnectionError) {
             while true {
-                if let closedBecause { throw closedBecause }
+                if let closeReason { throw closeReason }
                 switch try await step() {
                 case .done: return
-                case .needsInput: try await untilReadable(deadline: deadline)
-                case .needsRoom: try await untilWritable(level: 0, deadline: deadline)
+                case .needsInput: try await waitUntilReadable(deadline: deadline)
+                case .needsWritableSocket: try await waitUntilWritable(level: 0, deadline: deadline)
                 case .failed(let error): throw error
                 }
             }
         } catch {
-            shut(error)
+            tearDown(error)
             throw error
         }
     }
@@ -96,9 +96,9 @@ extension Connection {
                 return socket.tls
             }
         } catch {
-            shut(error)
+            tearDown(error)
         }
-        if let closedBecause { throw closedBecause }
+        if let closeReason { throw closeReason }
     }
 
     private func closingOnFailure(_ make: () throws(ConnectionError) -> TLSStream) throws(ConnectionError) -> TLSStream
@@ -106,7 +106,7 @@ extension Connection {
         do {
             return try make()
         } catch {
-            shut(error)
+            tearDown(error)
             throw error
         }
     }

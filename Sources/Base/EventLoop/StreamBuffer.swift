@@ -9,14 +9,14 @@ package struct StreamBuffer: ~Copyable {
     private var end = 0
 
     /// `shrink` applies to contents up to this size, such as an incomplete command line.
-    private static let fewBytes = 2 << 10
+    private static let shrinkThresholdBytes = 2 << 10
 
     deinit { free(base) }
 
     package var count: Int { end - start }
     package var isEmpty: Bool { end == start }
     /// The allocated capacity, in bytes.
-    var room: Int { capacity }
+    var allocatedCapacity: Int { capacity }
 
     /// Calls `body` with the unconsumed bytes. The pointer is valid only during the call, which must not change the
     /// buffer.
@@ -47,7 +47,7 @@ extension StreamBuffer {
     }
 
     /// Records that `count` bytes were written to the space that `reserve` returned.
-    mutating func filled(_ count: Int) {
+    mutating func commitWrittenBytes(_ count: Int) {
         assert(count <= capacity - end)
         end += count
     }
@@ -70,7 +70,7 @@ extension StreamBuffer {
     /// unconsumed for a long time.
     mutating func shrink(_ pool: BufferPool) {
         let held = end - start
-        guard let base, held <= StreamBuffer.fewBytes, capacity >= BufferPool.pieceSize else { return }
+        guard let base, held <= StreamBuffer.shrinkThresholdBytes, capacity >= BufferPool.bufferSize else { return }
         let smaller = UnsafeMutableRawPointer.allocate(byteCount: held.roundedUpToPowerOfTwo, alignment: 16)
         memcpy(smaller, base + start, held)
         pool.recycle(base, capacity: capacity)
@@ -84,14 +84,14 @@ extension StreamBuffer {
         let held = end - start
         if let base, start > 0, capacity - held >= max(minimum, held) {
             memmove(base, base + start, held)
-        } else if capacity < BufferPool.pieceSize, held + minimum <= BufferPool.pieceSize {
+        } else if capacity < BufferPool.bufferSize, held + minimum <= BufferPool.bufferSize {
             let piece = pool.allocate()
             if let base {
                 memcpy(piece, base + start, held)
                 free(base)
             }
             base = piece
-            capacity = BufferPool.pieceSize
+            capacity = BufferPool.bufferSize
         } else {
             let size = max((held + minimum).roundedUpToPowerOfTwo, capacity * 2)
             let larger = UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 16)
@@ -113,21 +113,21 @@ extension Int {
 
 /// A loop's pool of equally sized buffers for its connections.
 final class BufferPool {
-    static let pieceSize = 16 << 10
+    static let bufferSize = 16 << 10
     /// The limit on buffers kept for reuse. Any beyond it are freed.
-    static let keptPieces = 256
+    static let maximumFreeBuffers = 256
 
-    private var pieces: [UnsafeMutableRawPointer] = []
+    private var freeBuffers: [UnsafeMutableRawPointer] = []
 
-    deinit { for piece in pieces { free(piece) } }
+    deinit { for piece in freeBuffers { free(piece) } }
 
     func allocate() -> UnsafeMutableRawPointer {
-        pieces.popLast() ?? UnsafeMutableRawPointer.allocate(byteCount: Self.pieceSize, alignment: 16)
+        freeBuffers.popLast() ?? UnsafeMutableRawPointer.allocate(byteCount: Self.bufferSize, alignment: 16)
     }
 
     func recycle(_ piece: UnsafeMutableRawPointer, capacity: Int) {
-        if capacity == Self.pieceSize, pieces.count < Self.keptPieces {
-            pieces.append(piece)
+        if capacity == Self.bufferSize, freeBuffers.count < Self.maximumFreeBuffers {
+            freeBuffers.append(piece)
         } else {
             free(piece)
         }

@@ -9,14 +9,14 @@ package struct TLSCertificate: Hashable, Sendable {
     package let names: [String]
     /// The end of the validity period (RFC 5280 §4.1.2.5).
     package let expiry: WallTime?
-    private let start: WallTime?
+    private let validFrom: WallTime?
     /// SHA-256 of the whole certificate, as `openssl x509 -fingerprint -sha256` prints it.
     package let fingerprint: [UInt8]
     /// SHA-256 of its public key (SubjectPublicKeyInfo, RFC 7469 §2.4).
-    package let publicKey: [UInt8]
+    package let publicKeyDigest: [UInt8]
 
     /// The limit on the total size of `names`, in bytes. Names that do not fit are omitted.
-    private static let namesLimit = 16 << 10
+    private static let maximumNamesBytes = 16 << 10
 
     /// Reads the first certificate of a PEM file; nil if there is no readable one.
     package init?(file: String) {
@@ -34,7 +34,7 @@ package struct TLSCertificate: Hashable, Sendable {
     }
 
     init(_ certificate: OpaquePointer) {
-        let text = withUnsafeTemporaryAllocation(of: CChar.self, capacity: TLSCertificate.namesLimit) { room in
+        let text = withUnsafeTemporaryAllocation(of: CChar.self, capacity: TLSCertificate.maximumNamesBytes) { room in
             let count = baton_certificate_names(certificate, room.baseAddress, Int32(room.count))
             return String(
                 decoding: UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(room)[..<Int(count)]), as: UTF8.self)
@@ -44,30 +44,30 @@ package struct TLSCertificate: Hashable, Sendable {
             var time = tm()
             return ASN1_TIME_to_tm(field, &time) == 1 ? WallTime(milliseconds: Int64(timegm(&time)) * 1000) : nil
         }
-        (start, expiry) = (time(X509_get0_notBefore(certificate)), time(X509_get0_notAfter(certificate)))
+        (validFrom, expiry) = (time(X509_get0_notBefore(certificate)), time(X509_get0_notAfter(certificate)))
         var digest = [UInt8](repeating: 0, count: 32)
         X509_digest(certificate, EVP_sha256(), &digest, nil)
         fingerprint = digest
-        publicKey = baton_public_key_digest(certificate, &digest) == 1 ? digest : []
+        publicKeyDigest = baton_public_key_digest(certificate, &digest) == 1 ? digest : []
     }
 
-    package var lifetime: Duration { (expiry ?? .epoch) - (start ?? .epoch) }
+    package var lifetime: Duration { (expiry ?? .epoch) - (validFrom ?? .epoch) }
 
     /// How long before the expiry to warn. ACME clients renew earlier than this, when a third of the lifetime is left.
-    package var notice: Duration { min(.days(14), lifetime / 5) }
+    package var expiryWarningPeriod: Duration { min(.days(14), lifetime / 5) }
 
-    package func isValid(at now: WallTime) -> Bool { start ?? now <= now && now <= expiry ?? now }
+    package func isValid(at now: WallTime) -> Bool { validFrom ?? now <= now && now <= expiry ?? now }
 
     package enum Urgency: String, Sendable { case ok, warning, critical }
 
     package func urgency(at now: WallTime) -> Urgency {
         let left = (expiry ?? now) - now
-        return left < min(.days(3), notice / 4) ? .critical : left < notice ? .warning : .ok
+        return left < min(.days(3), expiryWarningPeriod / 4) ? .critical : left < expiryWarningPeriod ? .warning : .ok
     }
 
     /// Parses a SHA-256 digest: hexadecimal with or without colons, or base64 with or without curl's `sha256//` prefix.
     /// Returns nil for anything else.
-    package static func digest(_ text: String) -> [UInt8]? {
+    package static func parseDigest(_ text: String) -> [UInt8]? {
         let plain = text.hasPrefix("sha256//") ? text.dropFirst(8) : text[...]
         let digits = plain.utf8.filter { $0 != 0x3a }
         if digits.count == 64 {

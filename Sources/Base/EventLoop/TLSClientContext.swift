@@ -22,7 +22,7 @@ package final class TLSClientContext: Sendable {
         } else {
             SSL_CTX_set_default_verify_paths(pointer)
         }
-        self.certificate = try certificate.map(context.use)
+        self.certificate = try certificate.map(context.loadCertificate)
         self.context = context
         let mode = SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL
         SSL_CTX_ctrl(pointer, SSL_CTRL_SET_SESS_CACHE_MODE, Int(mode), nil)
@@ -40,18 +40,18 @@ final class TLSSessions: Sendable {
     }
 
     /// The limit on distinct keys. Beyond it, the least recently used one is evicted.
-    static let servers = 256
+    static let maximumServers = 256
     /// The limit on sessions per key: about the number of connections that are opened at once.
-    static let perServer = 8
+    static let maximumSessionsPerServer = 8
 
     private struct Entry {
         var sessions: [TLSSession] = []
-        var used: UInt64 = 0
+        var lastUseTick: UInt64 = 0
     }
 
     private struct State {
         var entries: [Key: Entry] = [:]
-        var clock: UInt64 = 0
+        var useCounter: UInt64 = 0
     }
 
     private let state = Mutex(State())
@@ -64,8 +64,8 @@ final class TLSSessions: Sendable {
     /// §C.4).
     func remove(for key: Key) -> TLSSession? {
         state.withLock { state in
-            state.clock += 1
-            state.entries[key]?.used = state.clock
+            state.useCounter += 1
+            state.entries[key]?.lastUseTick = state.useCounter
             guard let newest = state.entries[key]?.sessions.last else { return nil }
             if newest.isForOneUse { state.entries[key]?.sessions.removeLast() }
             return newest
@@ -74,16 +74,16 @@ final class TLSSessions: Sendable {
 
     func keep(_ session: TLSSession, for key: Key) {
         state.withLock { state in
-            state.clock += 1
-            if state.entries[key] == nil, state.entries.count >= TLSSessions.servers,
-                let oldest = state.entries.min(by: { $0.value.used < $1.value.used })
+            state.useCounter += 1
+            if state.entries[key] == nil, state.entries.count >= TLSSessions.maximumServers,
+                let oldest = state.entries.min(by: { $0.value.lastUseTick < $1.value.lastUseTick })
             {
                 state.entries[oldest.key] = nil
             }
             var entry = state.entries.removeValue(forKey: key) ?? Entry()
-            if entry.sessions.count >= TLSSessions.perServer { entry.sessions.removeFirst() }
+            if entry.sessions.count >= TLSSessions.maximumSessionsPerServer { entry.sessions.removeFirst() }
             entry.sessions.append(session)
-            entry.used = state.clock
+            entry.lastUseTick = state.useCounter
             state.entries[key] = entry
         }
     }

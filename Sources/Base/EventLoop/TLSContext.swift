@@ -7,7 +7,7 @@ package struct TLSInfo: Hashable, Sendable {
     package let protocolVersion: String
     /// For example `TLS_AES_256_GCM_SHA384`.
     package let cipher: String
-    package let bits: Int
+    package let cipherBits: Int
     /// The server name that the client sent (SNI). It is set on both the client and the server.
     package let serverName: String?
     /// Whether this side required verification of the peer's certificate, and it succeeded.
@@ -43,7 +43,7 @@ final class TLSContext: @unchecked Sendable {
     deinit { SSL_CTX_free(pointer) }
 
     /// Loads the certificate and key that this context presents, and returns the certificate's properties.
-    func use(_ files: CertificateFiles) throws(TLSConfigurationError) -> LoadedCertificate {
+    func loadCertificate(_ files: CertificateFiles) throws(TLSConfigurationError) -> LoadedCertificate {
         let version = files.version
         ERR_clear_error()
         guard SSL_CTX_use_certificate_chain_file(pointer, files.certificate) == 1 else {

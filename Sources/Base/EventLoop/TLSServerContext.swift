@@ -9,7 +9,7 @@ package final class TLSServerContext: Sendable {
     private let profile: TLSServerProfile
     private let contexts: [TLSContext]
     /// For each DNS name, the index of the first certificate that has it.
-    private let byName: [String: Int]
+    private let certificateIndexByName: [String: Int]
 
     /// `files` must not be empty. Its first certificate is the default, for clients that request an unknown name or
     /// none.
@@ -23,14 +23,14 @@ package final class TLSServerContext: Sendable {
         precondition(!pairs.isEmpty, "a server needs a certificate")
         (certificates, contexts, self.profile) = (pairs.map(\.0), pairs.map(\.1), profile)
         let names = pairs.indices.flatMap { index in pairs[index].0.certificate.names.map { ($0, index) } }
-        byName = Dictionary(names, uniquingKeysWith: min)
+        certificateIndexByName = Dictionary(names, uniquingKeysWith: min)
     }
 
     private static func load(_ files: CertificateFiles, _ profile: TLSServerProfile) throws(TLSConfigurationError) -> (
         LoadedCertificate, TLSContext
     ) {
         let context = try TLSContext(TLS_server_method())
-        let certificate = try context.use(files)
+        let certificate = try context.loadCertificate(files)
         guard profile.apply(to: context) else {
             throw TLSConfigurationError(description: "OpenSSL: \(takeTLSErrors())")
         }
@@ -49,13 +49,15 @@ package final class TLSServerContext: Sendable {
         try self.init([CertificateFiles(certificate: certificateFile, key: keyFile)])
     }
 
-    var first: TLSContext { contexts[0] }
+    var defaultContext: TLSContext { contexts[0] }
 
     /// The context whose certificate has this name, or a wildcard that covers its first label (RFC 6125 §6.4.3).
     func context(for name: String) -> TLSContext? {
         let name = name.lowercased()
-        if let index = byName[name] { return contexts[index] }
-        guard let dot = name.firstIndex(of: "."), let index = byName["*" + name[dot...]] else { return nil }
+        if let index = certificateIndexByName[name] { return contexts[index] }
+        guard let dot = name.firstIndex(of: "."), let index = certificateIndexByName["*" + name[dot...]] else {
+            return nil
+        }
         return contexts[index]
     }
 }
@@ -69,12 +71,12 @@ private func chooseCertificate(
     else { return SSL_TLSEXT_ERR_OK }
     SSL_set_SSL_CTX(ssl, context.pointer)
     // Switching the context also replaced the authorities for client certificates, so set them again.
-    return stream.clients?.trust(on: ssl) ?? true ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL
+    return stream.clients?.setTrustedAuthorities(on: ssl) ?? true ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL
 }
 
 /// A server's policy for client certificates, and the authorities that it trusts for them.
 // Sendable: never changed after `init`, and OpenSSL counts its references atomically.
-package final class TLSClientCheck: @unchecked Sendable {
+package final class ClientCertificatePolicy: @unchecked Sendable {
     package enum Demand: Hashable, Sendable {
         /// A client may present a certificate. An untrusted one is accepted, but counts as unverified.
         case optional
@@ -85,9 +87,9 @@ package final class TLSClientCheck: @unchecked Sendable {
     private let demand: Demand
     private let authorities: OpaquePointer?
     /// The authorities' names, which are sent so that a client can choose its certificate.
-    private let names: OpaquePointer?
+    private let authorityNames: OpaquePointer?
     /// The session ID context, which prevents resuming a session under a different client certificate policy.
-    private let identity: [UInt8]
+    private let sessionIDContext: [UInt8]
 
     /// `authorityFile` is a PEM file. Without it no certificate is trusted, and clients can be identified only by
     /// fingerprint.
@@ -95,7 +97,7 @@ package final class TLSClientCheck: @unchecked Sendable {
         precondition(demand == .optional || authorityFile != nil, "nobody vouches for the certificate that is required")
         self.demand = demand
         guard let authorityFile else {
-            (authorities, names, identity) = (nil, nil, Array("any certificate".utf8))
+            (authorities, authorityNames, sessionIDContext) = (nil, nil, Array("any certificate".utf8))
             return
         }
         ERR_clear_error()
@@ -105,23 +107,27 @@ package final class TLSClientCheck: @unchecked Sendable {
             throw TLSConfigurationError(description: "\(authorityFile): no usable certificates (\(takeTLSErrors()))")
         }
         authorities = store
-        self.names = names
-        identity = Primitives.SHA256.hash(Array("\(demand) \(authorityFile)".utf8))
+        self.authorityNames = names
+        sessionIDContext = Primitives.SHA256.hash(Array("\(demand) \(authorityFile)".utf8))
     }
 
     deinit {
         X509_STORE_free(authorities)
-        baton_free_names(names)
+        baton_free_names(authorityNames)
     }
 
     /// Sets the trusted authorities on a connection. Returns false if OpenSSL runs out of memory.
-    func trust(on ssl: OpaquePointer) -> Bool { authorities.map { baton_set_authorities(ssl, $0) == 1 } ?? true }
+    func setTrustedAuthorities(on ssl: OpaquePointer) -> Bool {
+        authorities.map { baton_set_authorities(ssl, $0) == 1 } ?? true
+    }
 
     func apply(to ssl: OpaquePointer) throws(ConnectionError) {
-        guard trust(on: ssl), SSL_set_session_id_context(ssl, identity, UInt32(identity.count)) == 1 else {
+        guard setTrustedAuthorities(on: ssl),
+            SSL_set_session_id_context(ssl, sessionIDContext, UInt32(sessionIDContext.count)) == 1
+        else {
             throw .tls(takeTLSErrors())
         }
-        if let names { SSL_set_client_CA_list(ssl, SSL_dup_CA_list(names)) }
+        if let authorityNames { SSL_set_client_CA_list(ssl, SSL_dup_CA_list(authorityNames)) }
         switch demand {
         case .required: SSL_set_verify(ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
         case .optional: SSL_set_verify(ssl, SSL_VERIFY_PEER, { _, _ in 1 })

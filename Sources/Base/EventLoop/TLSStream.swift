@@ -5,30 +5,30 @@ internal import Primitives
 /// The TLS state of one connection. It encrypts and decrypts between the caller and the socket, and never blocks.
 package final class TLSStream {
     package enum Step {
-        case done, needsInput, needsRoom
+        case done, needsInput, needsWritableSocket
         case failed(ConnectionError)
     }
 
     /// The method table of the socket BIO, shared by all streams.
     // Safe: written once by the lazy initialiser, and OpenSSL only reads it.
-    private nonisolated(unsafe) static let method = baton_wire_method()
+    private nonisolated(unsafe) static let bioMethod = baton_wire_method()
 
     let ssl: OpaquePointer
-    let wire: UnsafeMutablePointer<baton_wire>
+    let socketBIOState: UnsafeMutablePointer<baton_wire>
     /// On a server, the certificates to choose from.
     private(set) var server: TLSServerContext?
     /// On a server, the policy for client certificates. Cleared after the handshake.
-    private(set) var clients: TLSClientCheck?
+    private(set) var clients: ClientCertificatePolicy?
     /// On a client, the cache and key under which new sessions are stored.
     private(set) var resumption: (sessions: TLSSessions, key: TLSSessions.Key)?
     private var verification = TLSVerification.none
     /// The name of the pre-shared key that was offered. It was accepted only if the handshake completed.
     var presharedKeyName: String?
     /// Handshake bytes that were read from the socket before this stream was created.
-    private var ahead: UnsafeMutableRawBufferPointer?
+    private var prereadBytes: UnsafeMutableRawBufferPointer?
     private(set) var info: TLSInfo?
     /// True if the last read has to wait until the socket is writable, as during a key update.
-    private(set) var readWaitsForRoom = false
+    private(set) var readNeedsWritableSocket = false
     /// True if the last read stopped for a reason other than an empty socket, such as EOF. The next read must report that reason.
     private var isReadPending = false
     /// OpenSSL's reason code for the last failure, or 0.
@@ -37,11 +37,11 @@ package final class TLSStream {
     private init(_ context: OpaquePointer, descriptor: Int32) throws(ConnectionError) {
         ERR_clear_error()
         guard let ssl = SSL_new(context) else { throw .tls(takeTLSErrors()) }
-        wire = .allocate(capacity: 1)
-        wire.initialize(to: baton_wire())
-        wire.pointee.descriptor = descriptor
+        socketBIOState = .allocate(capacity: 1)
+        socketBIOState.initialize(to: baton_wire())
+        socketBIOState.pointee.descriptor = descriptor
         self.ssl = ssl
-        guard baton_wire_attach(ssl, TLSStream.method, wire) == 1 else { throw .tls(takeTLSErrors()) }
+        guard baton_wire_attach(ssl, TLSStream.bioMethod, socketBIOState) == 1 else { throw .tls(takeTLSErrors()) }
         // Lets OpenSSL's callbacks find this stream. The pointer stays valid, because the stream owns `ssl`.
         SSL_set_ex_data(ssl, 0, Unmanaged.passUnretained(self).toOpaque())
     }
@@ -51,21 +51,22 @@ package final class TLSStream {
         SSL_get_ex_data(ssl, 0).map { Unmanaged<TLSStream>.fromOpaque($0).takeUnretainedValue() }
     }
 
-    /// Creates the server side. `ahead` holds handshake bytes that have already been read from the socket.
+    /// Creates the server side. `prereadBytes` holds handshake bytes that have already been read from the socket.
     convenience init(
-        server: TLSServerContext, clients: TLSClientCheck?, ahead: UnsafeRawBufferPointer, descriptor: Int32
+        server: TLSServerContext, clients: ClientCertificatePolicy?, prereadBytes: UnsafeRawBufferPointer,
+        descriptor: Int32
     ) throws(ConnectionError) {
-        try self.init(server.first.pointer, descriptor: descriptor)
+        try self.init(server.defaultContext.pointer, descriptor: descriptor)
         self.server = server
         self.clients = clients
         SSL_set_accept_state(ssl)
         try clients?.apply(to: ssl)
-        guard !ahead.isEmpty else { return }
-        let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: ahead.count, alignment: 1)
-        copy.copyMemory(from: ahead)
-        self.ahead = copy
-        wire.pointee.ahead = UnsafePointer(copy.baseAddress?.assumingMemoryBound(to: UInt8.self))
-        wire.pointee.ahead_count = copy.count
+        guard !prereadBytes.isEmpty else { return }
+        let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: prereadBytes.count, alignment: 1)
+        copy.copyMemory(from: prereadBytes)
+        self.prereadBytes = copy
+        socketBIOState.pointee.ahead = UnsafePointer(copy.baseAddress?.assumingMemoryBound(to: UInt8.self))
+        socketBIOState.pointee.ahead_count = copy.count
     }
 
     /// Creates the client side. `name` is verified against the certificate, and is sent as SNI unless it is an IP
@@ -77,7 +78,7 @@ package final class TLSStream {
         SSL_set_connect_state(ssl)
         let isAddress = name.map { IPAddress($0) != nil } ?? false
         if let name, !isAddress, baton_set_server_name(ssl, name) != 1 { throw .tls(takeTLSErrors()) }
-        try demand(verification, of: name)
+        try configureVerification(verification, of: name)
         self.verification = verification
         let key = TLSSessions.Key(peer: peer, name: name, verification: verification)
         resumption = (client.sessions, key)
@@ -108,14 +109,14 @@ package final class TLSStream {
 
     deinit {
         SSL_free(ssl)
-        wire.deallocate()
-        ahead?.deallocate()
+        socketBIOState.deallocate()
+        prereadBytes?.deallocate()
     }
 
     /// Records that the socket is readable or writable. The stream reads or writes the socket only after such a notification.
-    package func record(hasInput: Bool = false, hasRoom: Bool = false) {
-        if hasInput { wire.pointee.readable = 1 }
-        if hasRoom { wire.pointee.writable = 1 }
+    package func recordReadiness(hasInput: Bool = false, hasRoom: Bool = false) {
+        if hasInput { socketBIOState.pointee.readable = 1 }
+        if hasRoom { socketBIOState.pointee.writable = 1 }
     }
 
     package func handshake() -> Step {
@@ -125,7 +126,7 @@ package final class TLSStream {
         let step: Step =
             switch SSL_get_error(ssl, result) {
             case SSL_ERROR_WANT_READ: .needsInput
-            case SSL_ERROR_WANT_WRITE: .needsRoom
+            case SSL_ERROR_WANT_WRITE: .needsWritableSocket
             default: .failed(failure("the peer closed the connection during the handshake"))
             }
         if case .failed = step, let resumption { resumption.sessions.forget(resumption.key) }
@@ -136,20 +137,20 @@ package final class TLSStream {
     private func finishHandshake() -> Step {
         server = nil
         clients = nil
-        if wire.pointee.ahead_count == 0 {
-            ahead?.deallocate()
-            ahead = nil
+        if socketBIOState.pointee.ahead_count == 0 {
+            prereadBytes?.deallocate()
+            prereadBytes = nil
         }
         let peer = SSL_get1_peer_certificate(ssl).map { certificate in
             defer { X509_free(certificate) }
             return TLSCertificate(certificate)
         }
-        if !verification.publicKeys.isEmpty, !verification.publicKeys.contains(peer?.publicKey ?? []) {
+        if !verification.publicKeys.isEmpty, !verification.publicKeys.contains(peer?.publicKeyDigest ?? []) {
             if let resumption { resumption.sessions.forget(resumption.key) }
             return .failed(
                 .tls(
                     "the server's public key matches none of the pinned keys; its hash "
-                        + "is \(hexadecimal(peer?.publicKey ?? []))"))
+                        + "is \(hexadecimal(peer?.publicKeyDigest ?? []))"))
         }
         let cipher = SSL_get_current_cipher(ssl)
         let isVerified =
@@ -159,19 +160,19 @@ package final class TLSStream {
         info = TLSInfo(
             protocolVersion: String(cString: SSL_get_version(ssl)),
             cipher: SSL_CIPHER_get_name(cipher).map { String(cString: $0) } ?? "?",
-            bits: Int(SSL_CIPHER_get_bits(cipher, nil)),
+            cipherBits: Int(SSL_CIPHER_get_bits(cipher, nil)),
             serverName: SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name).map { String(cString: $0) },
             verified: isVerified, resumed: SSL_session_reused(ssl) == 1, peerCertificate: peer)
         return .done
     }
 
-    package func read(into room: UnsafeMutableRawBufferPointer) -> Connection.Step {
-        readWaitsForRoom = false
+    package func read(into room: UnsafeMutableRawBufferPointer) -> Connection.IOResult {
+        readNeedsWritableSocket = false
         var total = 0
         // `SSL_read` returns one record per call, and several small ones may be waiting.
         while total < room.count {
             // Skip `SSL_read` if there is no input, because it would allocate its buffer for nothing.
-            if isDrained { return total > 0 ? .moved(total) : .wouldBlock }
+            if isDrained { return total > 0 ? .transferred(total) : .wouldBlock }
             clearErrors()
             let count = SSL_read(
                 ssl, room.baseAddress.map { $0 + total }, Int32(min(room.count - total, Int(Int32.max))))
@@ -185,24 +186,25 @@ package final class TLSStream {
             switch error {
             case SSL_ERROR_WANT_READ: return .wouldBlock
             case SSL_ERROR_WANT_WRITE:
-                readWaitsForRoom = true
+                readNeedsWritableSocket = true
                 return .wouldBlock
             case SSL_ERROR_ZERO_RETURN: return .end
             default: return .failed(failure("the connection ended unexpectedly"))
             }
         }
-        return .moved(total)
+        return .transferred(total)
     }
 
     /// Whether neither the socket nor OpenSSL has anything to report: no bytes (SSL_pending(3)), no EOF and no error.
     private var isDrained: Bool {
-        wire.pointee.readable == 0 && wire.pointee.ahead_count == 0 && !isReadPending && SSL_has_pending(ssl) == 0
+        socketBIOState.pointee.readable == 0 && socketBIOState.pointee.ahead_count == 0 && !isReadPending
+            && SSL_has_pending(ssl) == 0
     }
 
-    package func write(_ bytes: UnsafeRawBufferPointer) -> Connection.Step {
+    package func write(_ bytes: UnsafeRawBufferPointer) -> Connection.IOResult {
         clearErrors()
         let count = SSL_write(ssl, bytes.baseAddress, Int32(min(bytes.count, Int(Int32.max))))
-        if count > 0 { return .moved(Int(count)) }
+        if count > 0 { return .transferred(Int(count)) }
         switch SSL_get_error(ssl, count) {
         case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return .wouldBlock
         case SSL_ERROR_ZERO_RETURN: return .end
@@ -223,9 +225,9 @@ package final class TLSStream {
     /// The error for the last failed call: a socket error, a certificate error, or OpenSSL's own message.
     private func failure(_ otherwise: String) -> ConnectionError {
         failureReason = ERR_GET_REASON(ERR_peek_error())
-        if wire.pointee.error != 0 {
+        if socketBIOState.pointee.error != 0 {
             ERR_clear_error()
-            return .reset(wire.pointee.error)
+            return .reset(socketBIOState.pointee.error)
         }
         let verdict = SSL_get_verify_mode(ssl) == SSL_VERIFY_NONE ? Int(X509_V_OK) : SSL_get_verify_result(ssl)
         if verdict != Int(X509_V_OK), let text = X509_verify_cert_error_string(verdict) {
@@ -233,7 +235,7 @@ package final class TLSStream {
             let peer = SSL_is_server(ssl) == 1 ? "client" : "server"
             return .tls("the \(peer)'s certificate is not trusted (\(String(cString: text)))")
         }
-        if wire.pointee.ended != 0 {
+        if socketBIOState.pointee.ended != 0 {
             ERR_clear_error()
             return .tls(otherwise)
         }

@@ -62,7 +62,7 @@ package struct TLSARecord: Hashable, Sendable {
 
 extension TLSStream {
     /// Configures the checks that OpenSSL makes during the handshake. `name` is the server's host name or IP address.
-    func demand(_ verification: TLSVerification, of name: String?) throws(ConnectionError) {
+    func configureVerification(_ verification: TLSVerification, of name: String?) throws(ConnectionError) {
         switch verification.trust {
         case .anyone: return
         case .authorities:

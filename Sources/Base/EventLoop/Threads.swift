@@ -26,16 +26,16 @@ private final class ThreadBody: Sendable {
 
 /// Resumes one waiting task with the first value that any thread provides, such as a result or a cancellation.
 final class OneShot<Value: Sendable>: Sendable {
-    private enum State { case before, waiting(UnsafeContinuation<Value, Never>), over }
+    private enum State { case notYetWaiting, waiting(UnsafeContinuation<Value, Never>), finished }
 
-    private let state = Mutex(State.before)
+    private let state = Mutex(State.notYetWaiting)
 
-    var isOver: Bool { state.withLock { if case .over = $0 { true } else { false } } }
+    var isFinished: Bool { state.withLock { if case .finished = $0 { true } else { false } } }
 
     /// Stores the caller's continuation. Returns false if `finish` has already been called.
     func wait(_ continuation: UnsafeContinuation<Value, Never>) -> Bool {
         state.withLock { state in
-            guard case .before = state else { return false }
+            guard case .notYetWaiting = state else { return false }
             state = .waiting(continuation)
             return true
         }
@@ -43,7 +43,7 @@ final class OneShot<Value: Sendable>: Sendable {
 
     func finish(_ value: Value) {
         let continuation = state.withLock { state -> UnsafeContinuation<Value, Never>? in
-            defer { state = .over }
+            defer { state = .finished }
             if case .waiting(let continuation) = state { return continuation }
             return nil
         }

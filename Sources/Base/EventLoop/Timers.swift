@@ -17,15 +17,15 @@ struct TimerHeap {
     }
 
     private var heap: [Entry] = []
-    private var works: [UInt64: () -> Void] = [:]
+    private var callbacksByID: [UInt64: () -> Void] = [:]
     private var lastID: UInt64 = 0
 
-    var count: Int { works.count }
+    var count: Int { callbacksByID.count }
 
     /// When the next timer fires. Drops cancelled timers from the top of the heap first.
     mutating func nextInstant() -> Instant {
         while let first = heap.first {
-            if works[first.id] != nil { return first.instant }
+            if callbacksByID[first.id] != nil { return first.instant }
             removeFirst()
         }
         return .distantFuture
@@ -33,7 +33,7 @@ struct TimerHeap {
 
     mutating func add(at instant: Instant, _ work: @escaping () -> Void) -> TimerToken {
         lastID += 1
-        works[lastID] = work
+        callbacksByID[lastID] = work
         heap.append(Entry(instant: instant, id: lastID))
         var child = heap.count - 1
         while child > 0, heap[child].isBefore(heap[(child - 1) / 2]) {
@@ -44,10 +44,10 @@ struct TimerHeap {
     }
 
     mutating func cancel(_ token: TimerToken) {
-        guard works.removeValue(forKey: token.id) != nil else { return }
+        guard callbacksByID.removeValue(forKey: token.id) != nil else { return }
         // Rebuild the heap when most entries are cancelled, so that they cannot accumulate.
-        if heap.count > 64, heap.count > 2 * works.count {
-            let kept = heap.filter { works[$0.id] != nil }.sorted { $0.isBefore($1) }
+        if heap.count > 64, heap.count > 2 * callbacksByID.count {
+            let kept = heap.filter { callbacksByID[$0.id] != nil }.sorted { $0.isBefore($1) }
             heap = kept
         }
     }
@@ -55,7 +55,7 @@ struct TimerHeap {
     mutating func popDue(at now: Instant) -> (() -> Void)? {
         guard nextInstant() <= now, let first = heap.first else { return nil }
         removeFirst()
-        return works.removeValue(forKey: first.id)
+        return callbacksByID.removeValue(forKey: first.id)
     }
 
     private mutating func removeFirst() {
@@ -79,40 +79,40 @@ struct TimerHeap {
 /// connection; the wheel rechecks it when the slot of the old deadline comes up. A deadline fires up to one tick late,
 /// and an idle connection costs only one token in one slot.
 struct DeadlineWheel {
-    static let tick: Int64 = 1 << 25  // 33.6 ms
+    static let tickNanoseconds: Int64 = 1 << 25  // 33.6 ms
     private static let slotCount = 1024
     /// A deadline beyond the horizon (34 s) goes into the farthest slot, and is rescheduled from there.
-    private static let horizon = Int64(slotCount - 2)
+    private static let horizonTicks = Int64(slotCount - 2)
 
     private var slots = [[UInt64]](repeating: [], count: slotCount)
     /// The last tick whose slot has been processed.
-    private var current: Int64
+    private var lastProcessedTick: Int64
     private(set) var count = 0
     private var nextTick = Int64.max
 
-    init(now: Instant) { current = now.nanoseconds / Self.tick }
+    init(now: Instant) { lastProcessedTick = now.nanoseconds / Self.tickNanoseconds }
 
     /// When the next occupied slot is due; `distantFuture` if the wheel is empty.
     var nextInstant: Instant {
-        nextTick == .max ? .distantFuture : Instant(nanoseconds: (nextTick + 1) * Self.tick)
+        nextTick == .max ? .distantFuture : Instant(nanoseconds: (nextTick + 1) * Self.tickNanoseconds)
     }
 
     /// Schedules a token for `instant`, and returns the time at which its slot will be due.
     mutating func add(_ token: UInt64, at instant: Instant) -> Instant {
-        let wanted = instant.nanoseconds / Self.tick
-        let tick = min(max(wanted, current + 1), current + Self.horizon)
+        let wanted = instant.nanoseconds / Self.tickNanoseconds
+        let tick = min(max(wanted, lastProcessedTick + 1), lastProcessedTick + Self.horizonTicks)
         slots[Int(tick) & (Self.slotCount - 1)].append(token)
         count += 1
         nextTick = min(nextTick, tick)
-        return Instant(nanoseconds: (tick + 1) * Self.tick)
+        return Instant(nanoseconds: (tick + 1) * Self.tickNanoseconds)
     }
 
     /// Moves the tokens of all slots that have ended by `now` into `due`.
     mutating func takeDue(at now: Instant, into due: inout [UInt64]) {
-        let last = now.nanoseconds / Self.tick - 1
+        let last = now.nanoseconds / Self.tickNanoseconds - 1
         guard nextTick <= last else { return }
-        let final = min(last, current + Int64(Self.slotCount))
-        var tick = max(current + 1, min(nextTick, final))
+        let final = min(last, lastProcessedTick + Int64(Self.slotCount))
+        var tick = max(lastProcessedTick + 1, min(nextTick, final))
         while tick <= final {
             let slot = Int(tick) & (Self.slotCount - 1)
             count -= slots[slot].count
@@ -120,10 +120,10 @@ struct DeadlineWheel {
             slots[slot].removeAll(keepingCapacity: slots[slot].count < 64)
             tick += 1
         }
-        current = last
+        lastProcessedTick = last
         nextTick = .max
         guard count > 0 else { return }
-        for tick in (current + 1)...(current + Int64(Self.slotCount))
+        for tick in (lastProcessedTick + 1)...(lastProcessedTick + Int64(Self.slotCount))
         where !slots[Int(tick) & (Self.slotCount - 1)].isEmpty {
             nextTick = tick
             break

@@ -6,7 +6,7 @@ internal import Glibc
 package final class WatchedDescriptor {
     private let core: LoopCore
     private let descriptor: Int32
-    private let call: () -> Void
+    private let onEvent: () -> Void
     private var token: UInt64?
 
     fileprivate init(
@@ -14,11 +14,11 @@ package final class WatchedDescriptor {
     ) throws(SystemError) {
         self.core = core
         self.descriptor = descriptor
-        self.call = call
+        self.onEvent = call
         token = try core.register(.watched(self), descriptor: descriptor, events: events.rawValue)
     }
 
-    func handleEvents() { if token != nil { call() } }
+    func handleEvents() { if token != nil { onEvent() } }
 
     /// Stops the callbacks. Call this before the descriptor is closed.
     package func cancel() {

@@ -4,7 +4,7 @@ internal import Primitives
 struct BalancerWatch {
     /// Limits memory use, because anyone can send readiness checks to the public tracking listener.
     private static let maximumBalancers = 64
-    private static let longestInterval = Duration.seconds(60)
+    private static let maximumCheckInterval = Duration.seconds(60)
 
     private struct Balancer {
         /// The time of the balancer's last successful check or, if `hasFailed`, of its first failed check.
@@ -15,15 +15,17 @@ struct BalancerWatch {
 
         /// When the balancer is assumed to stop sending clients: 2.5 intervals after `since`. Most balancers react by the third
         /// failed check, and a balancer that has skipped two checks is assumed to be gone.
-        var end: Instant { since + (interval ?? .seconds(1)) * 5 / 2 }
+        var inRotationUntil: Instant { since + (interval ?? .seconds(1)) * 5 / 2 }
     }
 
     private var balancers: [String: Balancer] = [:]
 
-    mutating func checked(by address: String, isReady: Bool, at now: Instant) {
-        guard var balancer = balancers[address], now - balancer.since <= BalancerWatch.longestInterval else {
+    mutating func recordHealthCheck(by address: String, isReady: Bool, at now: Instant) {
+        guard var balancer = balancers[address], now - balancer.since <= BalancerWatch.maximumCheckInterval else {
             guard isReady else { return }
-            if balancers.count >= BalancerWatch.maximumBalancers { balancers = balancers.filter { $1.end > now } }
+            if balancers.count >= BalancerWatch.maximumBalancers {
+                balancers = balancers.filter { $1.inRotationUntil > now }
+            }
             if balancers.count < BalancerWatch.maximumBalancers { balancers[address] = Balancer(since: now) }
             return
         }
@@ -35,5 +37,5 @@ struct BalancerWatch {
     }
 
     /// Whether a balancer may still consider the listener ready.
-    func isInRotation(at now: Instant) -> Bool { balancers.values.contains { $0.end > now } }
+    func isInRotation(at now: Instant) -> Bool { balancers.values.contains { $0.inRotationUntil > now } }
 }

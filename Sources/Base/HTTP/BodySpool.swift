@@ -17,7 +17,7 @@ final class BodySpool: @unchecked Sendable {
     private(set) var refusal: (status: Int, text: String)?
 
     init(in directory: String, limit: Int, isCompressed: Bool) {
-        buffer = BodyBuffer(in: directory, memory: 1 << 20)
+        buffer = BodyBuffer(in: directory, memoryLimit: 1 << 20)
         self.limit = limit
         inflater = isCompressed ? Inflater() : nil
         hash = isCompressed ? SHA256() : nil

@@ -9,7 +9,7 @@ struct ConnectionTable {
         let socket: Int32
         let address: String
         var isProtected = false
-        /// The value of `clock` when the connection last made progress.
+        /// The value of `useCounter` when the connection last made progress.
         var lastUse: UInt64
     }
 
@@ -17,7 +17,7 @@ struct ConnectionTable {
     /// The limit on connections from one address; 0 means no limit.
     private let limitPerAddress: Int
     private var entries: [Key: Entry] = [:]
-    private var clock: UInt64 = 0
+    private var useCounter: UInt64 = 0
 
     init(limit: Int, limitPerAddress: Int) {
         self.limit = limit
@@ -27,25 +27,25 @@ struct ConnectionTable {
     /// Adds a connection, and returns a socket to evict, if any. The new socket itself is evicted if its address is over the limit
     /// and all other connections from that address are protected.
     mutating func add(_ key: Key, socket: Int32, address: String) -> Int32? {
-        clock += 1
-        entries[key] = Entry(socket: socket, address: address, lastUse: clock)
-        guard limitPerAddress > 0 else { return makeRoom() }
+        useCounter += 1
+        entries[key] = Entry(socket: socket, address: address, lastUse: useCounter)
+        guard limitPerAddress > 0 else { return evictIfFull() }
         let sameAddress = entries.filter { $0.value.address == address }
-        return sameAddress.count > limitPerAddress ? evictOldest(of: sameAddress) : makeRoom()
+        return sameAddress.count > limitPerAddress ? evictOldest(of: sameAddress) : evictIfFull()
     }
 
     mutating func remove(_ key: Key) { entries[key] = nil }
 
     /// Notes progress on a connection, and whether it is protected from eviction. Returns a socket to close, if the table is full.
-    mutating func use(_ key: Key, isProtected: Bool) -> Int32? {
-        clock += 1
-        entries[key]?.lastUse = clock
+    mutating func recordActivity(_ key: Key, isProtected: Bool) -> Int32? {
+        useCounter += 1
+        entries[key]?.lastUse = useCounter
         entries[key]?.isProtected = isProtected
-        return isProtected ? nil : makeRoom()
+        return isProtected ? nil : evictIfFull()
     }
 
     /// Picks a socket to evict if the table is full, unless most connections are protected: new ones would only evict each other.
-    private mutating func makeRoom() -> Int32? {
+    private mutating func evictIfFull() -> Int32? {
         guard entries.count >= limit, entries.count(where: { !$0.value.isProtected }) > limit / 4 else { return nil }
         return evictOldest(of: entries)
     }

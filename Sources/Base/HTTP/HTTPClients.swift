@@ -10,8 +10,8 @@ package final class HTTPClients: Sendable {
 
     package struct Client: Sendable {
         package let address: String
-        package let opened: Instant
-        package fileprivate(set) var requests = 0
+        package let openedAt: Instant
+        package fileprivate(set) var requestCount = 0
         fileprivate let socket: Int32
         /// Since when the connection has been idle; nil during a request.
         fileprivate var silentSince: Instant?
@@ -47,10 +47,10 @@ package final class HTTPClients: Sendable {
     package func closeIdle(at now: Instant) { close { client, since in client.pauses.isIdle(since: since, at: now) } }
 
     /// Closes the connections that are between two requests.
-    package func closeKeptAlive() { close { client, _ in client.requests > 0 } }
+    package func closeKeptAlive() { close { client, _ in client.requestCount > 0 } }
 
     private func close(where isUnwanted: (Client, _ silentSince: Instant) -> Bool) {
-        // libmicrohttpd calls `closed` before it closes a socket, so while the lock is held, none of these descriptors can have
+        // libmicrohttpd calls `recordClosed` before it closes a socket, so while the lock is held, none of these descriptors can have
         // been reused.
         state.withLock { state in
             for client in state.clients.values {
@@ -63,9 +63,9 @@ package final class HTTPClients: Sendable {
 
     // MARK: On libmicrohttpd's thread
 
-    func opened(_ key: Key, socket: Int32, address: String) {
+    func recordOpened(_ key: Key, socket: Int32, address: String) {
         let now = Clock.instant()
-        state.withLock { $0.clients[key] = Client(address: address, opened: now, socket: socket, silentSince: now) }
+        state.withLock { $0.clients[key] = Client(address: address, openedAt: now, socket: socket, silentSince: now) }
     }
 
     func requestBegan(on key: Key) {
@@ -75,22 +75,22 @@ package final class HTTPClients: Sendable {
         }
     }
 
-    func responding(on key: Key, with response: HTTPResponse) {
+    func recordResponse(on key: Key, with response: HTTPResponse) {
         let now = Clock.instant()
         state.withLock { state in
             guard response.isReadinessCheck else { return state.lastRequest = now }
             // Ignore checks over a Unix socket, where the address is empty: they cannot come from a load balancer.
             guard let address = state.clients[key]?.address, !address.isEmpty else { return }
-            state.balancers.checked(by: address, isReady: response.status == 200, at: now)
+            state.balancers.recordHealthCheck(by: address, isReady: response.status == 200, at: now)
         }
     }
 
     func requestEnded(on key: Key) {
         state.withLock { state in
-            state.clients[key]?.requests += 1
+            state.clients[key]?.requestCount += 1
             state.clients[key]?.silentSince = Clock.instant()
         }
     }
 
-    func closed(_ key: Key) { state.withLock { $0.clients[key] = nil } }
+    func recordClosed(_ key: Key) { state.withLock { $0.clients[key] = nil } }
 }

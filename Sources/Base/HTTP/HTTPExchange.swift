@@ -21,7 +21,7 @@ final class HTTPExchange: Sendable {
 
     /// Called on libmicrohttpd's thread once the request's header has arrived.
     init(method: String, path: String, _ connection: OpaquePointer, _ options: HTTPServer.Options) {
-        let limit = options.maximumBody * (options.bodyFactors[path.split(bytes: "/").first ?? ""] ?? 1)
+        let limit = options.maximumBody * (options.bodyLimitMultipliers[path.split(bytes: "/").first ?? ""] ?? 1)
         maximumBody = limit
         declaredLength =
             MHD_lookup_connection_value(connection, .HEADER_KIND, "Content-Length")
@@ -77,7 +77,7 @@ final class HTTPExchange: Sendable {
         contents.withLock { contents in
             if contents.isTooLarge { return tooLarge }
             guard let spool else { return nil }
-            contents.request.spooled = spool.finish()
+            contents.request.spooledBody = spool.finish()
             contents.request.compressedBodyHash = spool.finishCompressedHash()
             return spool.refusal.map { BadRequest($0.text, status: $0.status) }
         }

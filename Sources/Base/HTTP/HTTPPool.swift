@@ -17,13 +17,13 @@ package final class HTTPPool: @unchecked Sendable {
 
     private let multi = curl_multi_init()
     private let timeout: Duration
-    private let permits: @Sendable (IPAddress) -> Bool
+    private let isAddressAllowed: @Sendable (IPAddress) -> Bool
     /// The requests that the thread has not picked up yet; nil once the pool has stopped.
     private let waiting = Mutex<[Post]?>([])
 
     /// - Parameter permits: Whether an IP address is allowed. It is checked after DNS resolution, so host names cannot bypass it.
-    package init(timeout: Duration, permits: @escaping @Sendable (IPAddress) -> Bool) {
-        (self.timeout, self.permits) = (timeout, permits)
+    package init(timeout: Duration, isAddressAllowed: @escaping @Sendable (IPAddress) -> Bool) {
+        (self.timeout, self.isAddressAllowed) = (timeout, isAddressAllowed)
         _ = SystemThread("http-client") { self.run() }
     }
 
@@ -32,7 +32,7 @@ package final class HTTPPool: @unchecked Sendable {
     /// Sends a POST request. The response's body is discarded.
     package func post(to url: String, headers: [String], body: [UInt8]) async -> Outcome {
         await withCheckedContinuation { continuation in
-            let post = Post(url, headers, body, timeout: timeout, permits: permits, continuation)
+            let post = Post(url, headers, body, timeout: timeout, isAddressAllowed: isAddressAllowed, continuation)
             guard waiting.withLock({ $0?.append(post) != nil }) else { return post.abandon() }
             curl_multi_wakeup(multi)
         }
@@ -82,18 +82,18 @@ package final class HTTPPool: @unchecked Sendable {
 private final class Post: @unchecked Sendable {
     let handle = curl_easy_init()
     private let headers: UnsafeMutablePointer<curl_slist>?
-    private let permits: @Sendable (IPAddress) -> Bool
+    private let isAddressAllowed: @Sendable (IPAddress) -> Bool
     private let continuation: CheckedContinuation<HTTPPool.Outcome, Never>
-    private var forbidden: IPAddress?
+    private var blockedAddress: IPAddress?
 
     init(
         _ url: String, _ lines: [String], _ body: [UInt8], timeout: Duration,
-        permits: @escaping @Sendable (IPAddress) -> Bool,
+        isAddressAllowed: @escaping @Sendable (IPAddress) -> Bool,
         _ continuation: CheckedContinuation<HTTPPool.Outcome, Never>
     ) {
         // An empty Expect saves the round trip for 100 Continue.
         headers = (lines + ["Expect:"]).reduce(nil) { curl_slist_append($0, $1) }
-        (self.permits, self.continuation) = (permits, continuation)
+        (self.isAddressAllowed, self.continuation) = (isAddressAllowed, continuation)
         baton_curl_set_string(handle, CURLOPT_URL, url)
         baton_curl_set_string(handle, CURLOPT_USERAGENT, "baton")
         baton_curl_set_string(handle, CURLOPT_PROXY, "")
@@ -108,7 +108,7 @@ private final class Post: @unchecked Sendable {
         baton_curl_set_pointer(handle, CURLOPT_OPENSOCKETDATA, Unmanaged.passUnretained(self).toOpaque())
         baton_curl_set_opener(handle) { context, _, address in
             guard let context, let address else { return -1 }
-            return Unmanaged<Post>.fromOpaque(context).takeUnretainedValue().open(address)
+            return Unmanaged<Post>.fromOpaque(context).takeUnretainedValue().openSocket(address)
         }
     }
 
@@ -117,7 +117,7 @@ private final class Post: @unchecked Sendable {
         curl_slist_free_all(headers)
     }
 
-    private func open(_ target: UnsafeMutablePointer<curl_sockaddr>) -> Int32 {
+    private func openSocket(_ target: UnsafeMutablePointer<curl_sockaddr>) -> Int32 {
         guard let offset = MemoryLayout<curl_sockaddr>.offset(of: \.addr) else { return -1 }
         // The field is declared as a `sockaddr`, but libcurl stores the full, possibly longer, IPv4 or IPv6 address there.
         let raw = UnsafeRawPointer(target) + offset
@@ -125,8 +125,8 @@ private final class Post: @unchecked Sendable {
             target.pointee.family == AF_INET
             ? IPAddress.v4(UInt32(bigEndian: raw.loadUnaligned(as: sockaddr_in.self).sin_addr.s_addr))
             : IPAddress(raw.loadUnaligned(as: sockaddr_in6.self).sin6_addr)
-        guard permits(address) else {
-            forbidden = address
+        guard isAddressAllowed(address) else {
+            blockedAddress = address
             return -1
         }
         return socket(
@@ -137,7 +137,8 @@ private final class Post: @unchecked Sendable {
         guard code == CURLE_OK else {
             let reason = String(cString: curl_easy_strerror(code))
             let text =
-                code == CURLE_COULDNT_CONNECT ? forbidden.map { "\($0) is not a public address" } ?? reason : reason
+                code == CURLE_COULDNT_CONNECT
+                ? blockedAddress.map { "\($0) is not a public address" } ?? reason : reason
             return continuation.resume(returning: .failure(HTTPClient.Failure(text: text)))
         }
         let status = baton_curl_get_long(handle, CURLINFO_RESPONSE_CODE)

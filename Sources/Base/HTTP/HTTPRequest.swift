@@ -7,8 +7,8 @@ package struct HTTPRequest: Sendable {
     package var query: [(name: String, value: String)] = []
     package var body: [UInt8] = []
     /// Replaces `body` on servers that have a `spoolDirectory`.
-    package var spooled: RequestBody?
-    /// The SHA-256 of the body as it was sent, if `spooled` was decompressed.
+    package var spooledBody: RequestBody?
+    /// The SHA-256 of the body as it was sent, if `spooledBody` was decompressed.
     package var compressedBodyHash: [UInt8]?
     package var isTLS = false
     /// The request was HEAD, which `method` shows as GET.
@@ -32,7 +32,7 @@ package struct HTTPRequest: Sendable {
         self.body = body
     }
 
-    package func value(_ name: String) -> String? { query.first { $0.name == name }?.value }
+    package func queryValue(_ name: String) -> String? { query.first { $0.name == name }?.value }
 
     /// The client's address: the last one in `X-Forwarded-For` that is not a trusted proxy. Each proxy appends its peer's address,
     /// so the client can forge only the addresses before its own.
@@ -51,5 +51,5 @@ package struct HTTPRequest: Sendable {
 }
 
 extension IPAddress {
-    fileprivate var unmapped: IPAddress { if case .v6 = self { otherForm ?? self } else { self } }
+    fileprivate var unmapped: IPAddress { if case .v6 = self { ipv4MappedCounterpart ?? self } else { self } }
 }

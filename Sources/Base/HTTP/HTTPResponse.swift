@@ -6,7 +6,7 @@ package struct HTTPResponse: Sendable {
     package var body: [UInt8]
     package var headers: [(name: String, value: String)] = []
     /// Called if the client disconnected before it received the response.
-    package var whenLost: (@Sendable () -> Void)?
+    package var whenClientDisconnects: (@Sendable () -> Void)?
     /// True for the response to a load balancer's check. Status 200 tells the balancer to send clients here.
     var isReadinessCheck = false
 

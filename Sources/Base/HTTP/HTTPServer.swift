@@ -21,14 +21,14 @@ package final class HTTPServer: Sendable {
         /// The limit on a request body, in bytes. The default fits a bulk action with many IDs.
         package var maximumBody = 4 << 20
         /// Factors for `maximumBody`, keyed by the first segment of the request's path.
-        package var bodyFactors: [String: Int] = [:]
+        package var bodyLimitMultipliers: [String: Int] = [:]
         /// The limit on connections per IP address, so that one client cannot evict the connections of others; 0 for no limit.
-        package var connectionsOfAddress: UInt32 = 0
+        package var maximumConnectionsPerAddress: UInt32 = 0
         /// Whether the service needs header fields and the client's address.
         package var wantsHeaders = false
         /// Proxies that are trusted to report the client's address in `X-Forwarded-For`.
         package var trustedProxies: [AddressRange] = []
-        package var connections: UInt32 = 256
+        package var maximumConnections: UInt32 = 256
         /// Where large bodies are stored while they arrive; nil keeps all in memory.
         package var spoolDirectory: String?
         /// Nil for plain HTTP.
@@ -69,10 +69,10 @@ package final class HTTPServer: Sendable {
     private struct State {
         var daemon: DaemonPointer?
         /// The listening socket, after `endListening` has taken it back from libmicrohttpd.
-        var listening: Int32?
+        var quiescedSocket: Int32?
         var inFlight = 0
         /// Resumed when the last request is answered.
-        var stopped: CheckedContinuation<Void, Never>?
+        var stopContinuation: CheckedContinuation<Void, Never>?
         var isStopping = false
     }
 
@@ -92,7 +92,7 @@ package final class HTTPServer: Sendable {
     }
 
     /// Rereads the certificate if it comes from these files. A concurrent configuration reload takes precedence.
-    func renew(_ files: CertificateFiles) throws(HTTPServerError) {
+    func reloadCertificate(_ files: CertificateFiles) throws(HTTPServerError) {
         var new = options
         guard let old = new.tls, old.loaded?.files == files else { return }
         try new.readCertificate(files.certificate, files.key, String(clients.listener.prefix { $0 != "." }))
@@ -115,15 +115,16 @@ package final class HTTPServer: Sendable {
         self.service = service
         current = Mutex((options, nil))
         connections = Mutex(
-            ConnectionTable(limit: Int(options.connections), limitPerAddress: Int(options.connectionsOfAddress)))
+            ConnectionTable(
+                limit: Int(options.maximumConnections), limitPerAddress: Int(options.maximumConnectionsPerAddress)))
         // The daemon keeps this object alive until `stop` has ended its thread.
         let context = Unmanaged.passRetained(self).toOpaque()
         let limits = baton_http_limits(
-            connections: options.connections, idle_seconds: HTTPServer.idleSeconds,
+            connections: options.maximumConnections, idle_seconds: HTTPServer.idleSeconds,
             connection_memory: HTTPServer.connectionMemory)
         guard
             let daemon = baton_http_start(
-                listener.descriptor, limits, options.tls?.chain, options.tls?.key, handle, completed,
+                listener.descriptor, limits, options.tls?.chain, options.tls?.key, handle, handleRequestCompleted,
                 connectionChanged, context)
         else {
             Unmanaged<HTTPServer>.fromOpaque(context).release()
@@ -144,21 +145,23 @@ package final class HTTPServer: Sendable {
 
     /// Stops accepting connections; requests in flight continue until `stop`. Do not use it on a socket shared with another server.
     func endListening() {
-        guard let daemon = state.withLock({ $0.isStopping || $0.listening != nil ? nil : $0.daemon }) else { return }
+        guard let daemon = state.withLock({ $0.isStopping || $0.quiescedSocket != nil ? nil : $0.daemon }) else {
+            return
+        }
         let descriptor = MHD_quiesce_daemon(daemon.pointer)
         shutdown(descriptor, Int32(SHUT_RDWR))
-        state.withLock { $0.listening = descriptor }
+        state.withLock { $0.quiescedSocket = descriptor }
     }
 
     /// Stops accepting connections, completes the requests in flight, then ends the daemon's thread. Call it once.
     package func stop() async {
         guard let daemon = state.withLock({ $0.isStopping ? nil : $0.daemon }) else { return }
         // Wait for requests in flight: libmicrohttpd must not be stopped with a suspended connection ('MHD_suspend_connection').
-        let descriptor = state.withLock { $0.listening } ?? MHD_quiesce_daemon(daemon.pointer)
+        let descriptor = state.withLock { $0.quiescedSocket } ?? MHD_quiesce_daemon(daemon.pointer)
         await withCheckedContinuation { continuation in
             let isIdle = state.withLock { state in
                 state.isStopping = true
-                if state.inFlight > 0 { state.stopped = continuation }
+                if state.inFlight > 0 { state.stopContinuation = continuation }
                 return state.inFlight == 0
             }
             if isIdle { continuation.resume() }
@@ -170,9 +173,9 @@ package final class HTTPServer: Sendable {
     }
 
     /// Called on the daemon's thread before the TLS handshake. Keep the returned credentials until the connection is closed.
-    fileprivate func opened(_ connection: OpaquePointer) -> TLSCredentials? {
+    fileprivate func registerConnection(_ connection: OpaquePointer) -> TLSCredentials? {
         let (socket, address) = (baton_http_socket(connection), clientAddress(of: connection))
-        clients.opened(Int(bitPattern: connection), socket: socket, address: address)
+        clients.recordOpened(Int(bitPattern: connection), socket: socket, address: address)
         evict(connections.withLock { $0.add(Int(bitPattern: connection), socket: socket, address: address) })
         // Nil until the first reload. Until then, connections use the certificate that the daemon was started with.
         let credentials = current.withLock { $0.credentials }
@@ -180,13 +183,13 @@ package final class HTTPServer: Sendable {
         return credentials
     }
 
-    fileprivate func closed(_ connection: OpaquePointer) {
-        clients.closed(Int(bitPattern: connection))
+    fileprivate func unregisterConnection(_ connection: OpaquePointer) {
+        clients.recordClosed(Int(bitPattern: connection))
         connections.withLock { $0.remove(Int(bitPattern: connection)) }
     }
 
-    fileprivate func use(_ connection: OpaquePointer, isProtected: Bool) {
-        evict(connections.withLock { $0.use(Int(bitPattern: connection), isProtected: isProtected) })
+    fileprivate func recordActivity(_ connection: OpaquePointer, isProtected: Bool) {
+        evict(connections.withLock { $0.recordActivity(Int(bitPattern: connection), isProtected: isProtected) })
     }
 
     /// Shuts a connection down. The descriptor is still valid, because only libmicrohttpd closes it, and has not done so yet.
@@ -203,7 +206,7 @@ package final class HTTPServer: Sendable {
             return true
         }
         guard mayBegin else { return false }
-        use(connection, isProtected: true)
+        recordActivity(connection, isProtected: true)
         MHD_suspend_connection(connection)
         let suspended = ConnectionPointer(pointer: connection)
         Task(executorPreference: TaskPool.shared) { [self] in
@@ -213,8 +216,8 @@ package final class HTTPServer: Sendable {
             let waiting = state.withLock { state -> CheckedContinuation<Void, Never>? in
                 state.inFlight -= 1
                 guard state.inFlight == 0, state.isStopping else { return nil }
-                defer { state.stopped = nil }
-                return state.stopped
+                defer { state.stopContinuation = nil }
+                return state.stopContinuation
             }
             waiting?.resume()
         }
@@ -238,8 +241,8 @@ private func handle(
     guard let context, let connection, let url, let method, let bodySize, let slot else { return .NO }
     let server = Unmanaged<HTTPServer>.fromOpaque(context).takeUnretainedValue()
     func send(_ response: HTTPResponse, on connection: OpaquePointer) -> MHD_Result {
-        server.clients.responding(on: Int(bitPattern: connection), with: response)
-        return queue(response, on: connection, isLast: server.clients.isDraining)
+        server.clients.recordResponse(on: Int(bitPattern: connection), with: response)
+        return queueResponse(response, on: connection, isLast: server.clients.isDraining)
     }
     guard let opaque = slot.pointee else {
         server.clients.requestBegan(on: Int(bitPattern: connection))
@@ -249,7 +252,7 @@ private func handle(
         let (service, head) = (server.service, exchange.request)
         let refusal = service.refusal(of: head) ?? exchange.lengthError.map { service.response(for: $0, to: head) }
         exchange.isAuthenticated = refusal == nil && service.isAuthenticated(head)
-        server.use(connection, isProtected: exchange.isAuthenticated)
+        server.recordActivity(connection, isProtected: exchange.isAuthenticated)
         guard let refusal else { return .YES }
         // Responding before the body is read closes the connection. To keep it open, a server with a spool directory (the sending
         // API) reads and discards the body first, unless the client sent `Expect` or the body is too large.
@@ -261,14 +264,14 @@ private func handle(
         return .YES
     }
     let exchange = Unmanaged<HTTPExchange>.fromOpaque(opaque).takeUnretainedValue()
-    server.use(connection, isProtected: exchange.isAuthenticated)
+    server.recordActivity(connection, isProtected: exchange.isAuthenticated)
     if bodySize.pointee > 0 {
         exchange.append(UnsafeRawBufferPointer(start: body, count: bodySize.pointee))
         bodySize.pointee = 0
         return .YES
     }
     if let response = exchange.response {
-        if let whenLost = response.whenLost, baton_http_is_gone(connection) != 0 { whenLost() }
+        if let whenLost = response.whenClientDisconnects, baton_http_is_gone(connection) != 0 { whenLost() }
         return send(response, on: connection)
     }
     if let error = exchange.finishBody() {
@@ -278,7 +281,7 @@ private func handle(
     return server.begin(exchange, on: connection) ? .YES : .NO
 }
 
-private func completed(
+private func handleRequestCompleted(
     _ context: UnsafeMutableRawPointer?, _ connection: OpaquePointer?,
     _ slot: UnsafeMutablePointer<UnsafeMutableRawPointer?>?, _ code: MHD_RequestTerminationCode
 ) {
@@ -287,7 +290,7 @@ private func completed(
         on: Int(bitPattern: connection))
     let exchange = Unmanaged<HTTPExchange>.fromOpaque(opaque)
     // Any other code means that the response could not be sent.
-    if code != .REQUEST_TERMINATED_COMPLETED_OK { exchange.takeUnretainedValue().response?.whenLost?() }
+    if code != .REQUEST_TERMINATED_COMPLETED_OK { exchange.takeUnretainedValue().response?.whenClientDisconnects?() }
     if code == .REQUEST_TERMINATED_COMPLETED_OK, exchange.takeUnretainedValue().isBodyUnread {
         LingeringClose.shared.add(baton_http_socket(connection))
     }
@@ -303,14 +306,14 @@ private func connectionChanged(
     guard let context, let connection, let slot else { return }
     let server = Unmanaged<HTTPServer>.fromOpaque(context).takeUnretainedValue()
     if code == .CONNECTION_NOTIFY_STARTED {
-        slot.pointee = server.opened(connection).map { Unmanaged.passRetained($0).toOpaque() }
+        slot.pointee = server.registerConnection(connection).map { Unmanaged.passRetained($0).toOpaque() }
     } else {
-        server.closed(connection)
+        server.unregisterConnection(connection)
         if let credentials = slot.pointee.take() { Unmanaged<TLSCredentials>.fromOpaque(credentials).release() }
     }
 }
 
-private func queue(_ response: HTTPResponse, on connection: OpaquePointer, isLast: Bool) -> MHD_Result {
+private func queueResponse(_ response: HTTPResponse, on connection: OpaquePointer, isLast: Bool) -> MHD_Result {
     var body = response.body
     let made = body.withUnsafeMutableBytes {
         MHD_create_response_from_buffer($0.count, $0.baseAddress, .RESPMEM_MUST_COPY)

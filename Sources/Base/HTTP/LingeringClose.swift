@@ -20,8 +20,8 @@ final class LingeringClose: @unchecked Sendable {
     func add(_ socket: Int32) {
         let copy = fcntl(socket, F_DUPFD_CLOEXEC, 3)
         guard copy >= 0 else { return }
-        thread.begin { [self] in
-            if sockets.isEmpty { thread.begin { [self] in drain() } }
+        thread.enqueue { [self] in
+            if sockets.isEmpty { thread.enqueue { [self] in drain() } }
             if sockets.count == LingeringClose.maximumSockets { close(sockets.removeFirst().descriptor) }
             sockets.append((copy, .now + LingeringClose.timeout))
         }
@@ -39,6 +39,6 @@ final class LingeringClose: @unchecked Sendable {
             close(socket.descriptor)
             return false
         }
-        if !sockets.isEmpty { thread.begin { [self] in drain() } }
+        if !sockets.isEmpty { thread.enqueue { [self] in drain() } }
     }
 }

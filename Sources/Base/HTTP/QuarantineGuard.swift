@@ -36,9 +36,9 @@ package struct QuarantineGuard<Service: HTTPService>: HTTPService {
         var digest = digest(of: request, from: client)
         digest.add("body")
         request.body.withUnsafeBytes { digest.add($0) }
-        if let body = request.spooled {
-            for start in stride(from: 0, to: body.count, by: RequestBody.window) {
-                let piece = start..<min(start + RequestBody.window, body.count)
+        if let body = request.spooledBody {
+            for start in stride(from: 0, to: body.count, by: RequestBody.residentWindowBytes) {
+                let piece = start..<min(start + RequestBody.residentWindowBytes, body.count)
                 body.withBytes(piece) { digest.add($0) }
                 body.didRead(piece)
             }

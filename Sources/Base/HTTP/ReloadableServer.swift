@@ -53,8 +53,8 @@ package final class ReloadableServer: Sendable {
     package var certificate: LoadedCertificate? { current.withLock { $0 }?.server.options.tls?.loaded }
 
     /// Rereads the certificate if it comes from these files.
-    package func renew(_ files: CertificateFiles) throws(HTTPServerError) {
-        do { try current.withLock { $0 }?.server.renew(files) } catch {
+    package func reloadCertificate(_ files: CertificateFiles) throws(HTTPServerError) {
+        do { try current.withLock { $0 }?.server.reloadCertificate(files) } catch {
             throw HTTPServerError(text: "\(name): \(error)")
         }
     }
@@ -78,12 +78,12 @@ package final class ReloadableServer: Sendable {
         return PreparedChange(
             commit: { [self] in
                 current.withLock { $0 = new }
-                ReloadableServer.end(old, besides: new)
-            }, cancel: { ReloadableServer.end(new, besides: old) })
+                ReloadableServer.stopInBackground(old, besides: new)
+            }, cancel: { ReloadableServer.stopInBackground(new, besides: old) })
     }
 
     /// Stops a server in the background, because that server may be handling the request that triggered this reload.
-    private static func end(_ server: Running?, besides other: Running?) {
+    private static func stopInBackground(_ server: Running?, besides other: Running?) {
         guard let server else { return }
         if server.address != other?.address { server.server.endListening() }
         Task { await server.server.stop() }

@@ -6,7 +6,7 @@ package import Primitives
 // Sendable: used by one thread at a time.
 package final class BodyBuffer: @unchecked Sendable {
     private let directory: String?
-    private let memory: Int
+    private let memoryLimit: Int
     private var bytes: [UInt8] = []
     private var size = 0
     private var file: OpenFile?
@@ -15,13 +15,15 @@ package final class BodyBuffer: @unchecked Sendable {
     /// - Parameters:
     ///   - directory: Where to create the file. Nil keeps everything in memory.
     ///   - memory: The most that is kept in memory, in bytes.
-    package init(in directory: String?, memory: Int = 256 << 10) { (self.directory, self.memory) = (directory, memory) }
+    package init(in directory: String?, memoryLimit: Int = 256 << 10) {
+        (self.directory, self.memoryLimit) = (directory, memoryLimit)
+    }
 
     /// Appends bytes. A write error is stored, and `finish` throws it.
     package func append(_ piece: UnsafeRawBufferPointer) {
         guard failure == nil else { return }
         do throws(FileError) {
-            if file == nil, size + piece.count > memory, let directory { try moveToFile(in: directory) }
+            if file == nil, size + piece.count > memoryLimit, let directory { try moveToFile(in: directory) }
             if let file { try file.write(piece, at: UInt64(size)) } else { bytes.append(contentsOf: piece) }
             size += piece.count
         } catch {
@@ -42,7 +44,8 @@ package final class BodyBuffer: @unchecked Sendable {
         }
         // The mapping stays valid and immutable: `RequestBody` owns it, and nothing can change the unlinked file.
         return RequestBody(
-            UnsafeRawBufferPointer(start: start, count: size), evict: { [size] in madvise(start, size, MADV_DONTNEED) },
+            UnsafeRawBufferPointer(start: start, count: size),
+            evictPages: { [size] in madvise(start, size, MADV_DONTNEED) },
             release: { [size] in munmap(start, size) })
     }
 

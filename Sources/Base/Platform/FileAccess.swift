@@ -4,7 +4,7 @@ internal import Primitives
 /// Explains why the effective user cannot use a file, and what to do about it.
 package enum FileAccess {
     /// Directories to treat as inaccessible, each with the systemd setting that hides it from the service.
-    @TaskLocal package static var hidden: [String: String] = [:]
+    @TaskLocal package static var sandboxHiddenDirectories: [String: String] = [:]
 
     /// Why the access (`R_OK`, …) would fail; nil if it is permitted.
     package static func problem(_ path: String, _ mode: Int32) -> String? {
@@ -24,7 +24,8 @@ package enum FileAccess {
     }
 
     static func sandboxProblem(_ path: String) -> String? {
-        for (directory, setting) in hidden where isInside(path, directory) || isInside(resolved(path), directory) {
+        for (directory, setting) in sandboxHiddenDirectories
+        where isInside(path, directory) || isInside(resolved(path), directory) {
             return "the service's \(setting) setting hides \(directory); move it out of there"
         }
         return nil

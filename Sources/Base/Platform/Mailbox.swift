@@ -6,11 +6,11 @@ internal import Glibc
 // Sendable: everything mutable is touched only under `mutex`.
 package final class Mailbox<Element: Sendable>: @unchecked Sendable {
     private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
-    private let arrived = UnsafeMutablePointer<pthread_cond_t>.allocate(capacity: 1)
+    private let arrivalCondition = UnsafeMutablePointer<pthread_cond_t>.allocate(capacity: 1)
     private var elements: [Element] = []
     private var isClosed = false
     private var isWaiting = false
-    private var dropped = 0
+    private var droppedCount = 0
     private let limit: Int
 
     package init(limit: Int = .max) {
@@ -19,31 +19,31 @@ package final class Mailbox<Element: Sendable>: @unchecked Sendable {
         var attributes = pthread_condattr_t()
         pthread_condattr_init(&attributes)
         pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
-        pthread_cond_init(arrived, &attributes)
+        pthread_cond_init(arrivalCondition, &attributes)
         pthread_condattr_destroy(&attributes)
     }
 
     deinit {
-        pthread_cond_destroy(arrived)
+        pthread_cond_destroy(arrivalCondition)
         pthread_mutex_destroy(mutex)
-        arrived.deallocate()
+        arrivalCondition.deallocate()
         mutex.deallocate()
     }
 
     package func put(_ element: Element) {
-        locked { if elements.count < limit { elements.append(element) } else { dropped += 1 } }
+        updateAndSignal { if elements.count < limit { elements.append(element) } else { droppedCount += 1 } }
     }
 
     /// Enqueues all elements of `batch` and empties it. To avoid copying, `batch` may get the storage of an earlier batch.
     package func put(all batch: inout [Element]) {
         guard !batch.isEmpty else { return }
-        locked {
+        updateAndSignal {
             if elements.isEmpty {
                 swap(&elements, &batch)
             } else {
                 let kept = batch.prefix(max(0, limit - elements.count))
                 elements.append(contentsOf: kept)
-                dropped += batch.count - kept.count
+                droppedCount += batch.count - kept.count
             }
         }
         batch.removeAll(keepingCapacity: true)
@@ -52,13 +52,13 @@ package final class Mailbox<Element: Sendable>: @unchecked Sendable {
     /// How many elements were dropped since the last call.
     package func takeDroppedCount() -> Int {
         var count = 0
-        locked { swap(&count, &dropped) }
+        updateAndSignal { swap(&count, &droppedCount) }
         return count
     }
 
     /// Closes the mailbox. Elements already queued can still be received, after which `receive` returns false.
     package func close() {
-        locked { isClosed = true }
+        updateAndSignal { isClosed = true }
     }
 
     /// Waits for elements or the timeout, and moves all elements into `batch`. Returns false once the mailbox is closed
@@ -76,7 +76,7 @@ package final class Mailbox<Element: Sendable>: @unchecked Sendable {
         isWaiting = true
         defer { isWaiting = false }
         guard let seconds else {
-            while elements.isEmpty, !isClosed { pthread_cond_wait(arrived, mutex) }
+            while elements.isEmpty, !isClosed { pthread_cond_wait(arrivalCondition, mutex) }
             return
         }
         var end = timespec()
@@ -85,16 +85,16 @@ package final class Mailbox<Element: Sendable>: @unchecked Sendable {
         end.tv_sec += nanoseconds / 1_000_000_000
         end.tv_nsec = nanoseconds % 1_000_000_000
         while elements.isEmpty, !isClosed {
-            if pthread_cond_timedwait(arrived, mutex, &end) == ETIMEDOUT { return }
+            if pthread_cond_timedwait(arrivalCondition, mutex, &end) == ETIMEDOUT { return }
         }
     }
 
-    private func locked(_ change: () -> Void) {
+    private func updateAndSignal(_ change: () -> Void) {
         pthread_mutex_lock(mutex)
         change()
         let wakes = isWaiting
         pthread_mutex_unlock(mutex)
         // There is only one receiver, so a signal suffices instead of a broadcast.
-        if wakes { pthread_cond_signal(arrived) }
+        if wakes { pthread_cond_signal(arrivalCondition) }
     }
 }

@@ -43,7 +43,7 @@ package final class OpenFile: Sendable {
 
     /// Opens a file, waiting up to a minute while file descriptors are exhausted. Use this on a thread that may block, if a failure
     /// to open the file would end the process. After a minute, ending the process is the best way to free its descriptors.
-    package static func waitingForDescriptor(_ path: String, _ mode: Mode) throws(FileError) -> OpenFile {
+    package static func openWaitingForDescriptor(_ path: String, _ mode: Mode) throws(FileError) -> OpenFile {
         for _ in 0..<6000 {
             do throws(FileError) {
                 return try OpenFile(path, mode)
@@ -124,7 +124,7 @@ package final class OpenFile: Sendable {
 
     /// Like `read`, but fills unreadable blocks (disk errors, or checksum failures on btrfs and ZFS) with 0xff, so that they look
     /// like a damaged journal frame. Zeros would look like the end of the journal.
-    package func readAround(at offset: UInt64, count: Int) throws(FileError) -> [UInt8] {
+    package func readToleratingBadBlocks(at offset: UInt64, count: Int) throws(FileError) -> [UInt8] {
         do throws(FileError) {
             return try read(at: offset, count: count)
         } catch {
@@ -134,7 +134,7 @@ package final class OpenFile: Sendable {
         bytes.reserveCapacity(count)
         while bytes.count < count {
             let position = offset + UInt64(bytes.count)
-            let rest = min(OpenFile.block - Int(position % UInt64(OpenFile.block)), count - bytes.count)
+            let rest = min(OpenFile.blockSize - Int(position % UInt64(OpenFile.blockSize)), count - bytes.count)
             do throws(FileError) {
                 let block = try read(at: position, count: rest)
                 bytes.append(contentsOf: block)
@@ -149,18 +149,18 @@ package final class OpenFile: Sendable {
         return bytes
     }
 
-    private static let block = 4096
+    private static let blockSize = 4096
 
     package func write(_ bytes: ArraySlice<UInt8>, at offset: UInt64) throws(FileError) {
-        try carryOut(bytes) { (buffer) throws(FileError) in try write(buffer, at: offset) }
+        try withRawBytes(bytes) { (buffer) throws(FileError) in try write(buffer, at: offset) }
     }
 
     package func writeSynced(_ bytes: [UInt8], at offset: UInt64) throws(FileError) {
-        try carryOut(bytes[...]) { (buffer) throws(FileError) in try writeSynced(buffer, at: offset) }
+        try withRawBytes(bytes[...]) { (buffer) throws(FileError) in try writeSynced(buffer, at: offset) }
     }
 
     /// Calls `work` with the raw bytes. The standard `withUnsafeBytes` does not preserve typed errors.
-    private func carryOut(
+    private func withRawBytes(
         _ bytes: ArraySlice<UInt8>, _ work: (UnsafeRawBufferPointer) throws(FileError) -> Void
     ) throws(FileError) {
         let failure = bytes.withUnsafeBytes { buffer -> FileError? in

@@ -14,7 +14,7 @@ package enum SecretFile {
     /// A path that consists of this prefix and a variable name refers to a secret in that environment variable.
     package static let variablePrefix = "(environment) "
 
-    private static func variable(_ path: String) -> [UInt8]? {
+    private static func environmentSecret(_ path: String) -> [UInt8]? {
         path.removing(prefix: variablePrefix).flatMap(ProcessEnvironment.value).map { Array($0.utf8) }
     }
 
@@ -22,7 +22,7 @@ package enum SecretFile {
     /// because OAuth tokens can be long.
     package static func read(_ path: String) throws(Refusal) -> [UInt8] {
         if let problem = problem(of: path) { throw Refusal(text: problem) }
-        switch variable(path).map(Result.success) ?? readFile(path, limit: 64 << 10) {
+        switch environmentSecret(path).map(Result.success) ?? readFile(path, limit: 64 << 10) {
         case .failure(let failure): throw Refusal(text: "\(path) cannot be read: \(failure.text)")
         case .success(let bytes):
             let line = bytes.prefix { $0 != 0x0a && $0 != 0x0d }.drop { $0 == 0x20 || $0 == 0x09 }
@@ -42,8 +42,8 @@ package enum SecretFile {
 
     /// Why a file cannot serve as a secret; nil when it can.
     package static func problem(of path: String) -> String? {
-        if variable(path) != nil { return nil }
-        if let problem = unreadable(path) { return problem }
+        if environmentSecret(path) != nil { return nil }
+        if let problem = unreadableReason(path) { return problem }
         var status = stat()
         guard stat(path, &status) == 0 else { return "\(path): \(systemError())" }
         if status.st_mode & 0o007 != 0, !isFromContainerRuntime(path, mode: status.st_mode) {
@@ -56,7 +56,8 @@ package enum SecretFile {
     /// Whether a container runtime provided the file. Runtimes use mode 444 or 644, on a read-only mount or in /run/secrets.
     private static func isFromContainerRuntime(_ path: String, mode: mode_t) -> Bool {
         // Always false under systemd: ProtectSystem also mounts ordinary files read-only, and other users can read those files.
-        guard ProcessEnvironment.value("SYSTEMD_EXEC_PID") != "\(getpid())", FileAccess.hidden.isEmpty else {
+        guard ProcessEnvironment.value("SYSTEMD_EXEC_PID") != "\(getpid())", FileAccess.sandboxHiddenDirectories.isEmpty
+        else {
             return false
         }
         var system = statvfs()
@@ -87,7 +88,7 @@ package func readFile(_ path: String, limit: Int) -> Result<[UInt8], FileFailure
 }
 
 /// Why a file cannot be read; nil if it can.
-package func unreadable(_ path: String) -> String? {
+package func unreadableReason(_ path: String) -> String? {
     if let reason = FileAccess.problem(path, R_OK) { return "\(path) cannot be read: \(reason)" }
     var status = stat()
     guard stat(path, &status) == 0 else { return "\(path) cannot be read: \(systemError())" }

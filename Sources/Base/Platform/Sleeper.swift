@@ -2,22 +2,22 @@
 /// which frequent background work must avoid (see `TaskPool`).
 package final class Sleeper: Sendable {
     private let thread: WorkThread
-    private let calls = Mailbox<Void>(limit: 1)
+    private let wakeSignals = Mailbox<Void>(limit: 1)
 
     package init(_ name: String) { thread = WorkThread(name) }
 
-    deinit { thread.abandon() }
+    deinit { thread.stopWithoutWaiting() }
 
     /// Ends the current sleep or, if there is none, the next one.
-    package func wake() { calls.put(()) }
+    package func wake() { wakeSignals.put(()) }
 
     /// Sleeps, and returns whether the sleep was ended early by `wake` or by cancellation of the task.
     @discardableResult
     package func sleep(seconds: Double) async -> Bool {
         await withTaskCancellationHandler {
-            await thread.run { [calls] in
+            await thread.run { [wakeSignals] in
                 var received: [Void] = []
-                _ = calls.receive(into: &received, within: max(0, seconds))
+                _ = wakeSignals.receive(into: &received, within: max(0, seconds))
                 return !received.isEmpty
             }
         } onCancel: {

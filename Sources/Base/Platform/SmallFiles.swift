@@ -6,7 +6,7 @@ internal import Primitives
 package func writeFile(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
     let path = directory + "/" + name
     let temporary = path + ".new"
-    let file = try OpenFile.waitingForDescriptor(temporary, .create)
+    let file = try OpenFile.openWaitingForDescriptor(temporary, .create)
     try file.truncate(to: 0)
     try file.write(bytes[...], at: 0)
     try file.synchronize()
@@ -66,7 +66,7 @@ private func parent(of path: String) -> String {
 
 /// Makes the creations, renames and removals in a directory durable.
 package func synchronizeDirectory(_ path: String) throws(FileError) {
-    try OpenFile.waitingForDescriptor(path, .directory).synchronize()
+    try OpenFile.openWaitingForDescriptor(path, .directory).synchronize()
 }
 
 package func directoryEntries(_ path: String) throws(FileError) -> [String] {

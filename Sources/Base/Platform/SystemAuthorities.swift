@@ -14,7 +14,7 @@ package enum SystemAuthorities {
     }
 
     /// Makes `file` OpenSSL's default CA bundle. Call this before any thread starts, because `setenv` is not thread-safe.
-    package static func export() {
+    package static func exportToEnvironment() {
         if let file, ProcessEnvironment.value("SSL_CERT_FILE") == nil { setenv("SSL_CERT_FILE", file, 1) }
     }
 }

@@ -11,17 +11,17 @@ package final class TaskPool: TaskExecutor {
 
     private let jobs = Mutex(Deque<UnownedJob>())
     /// Counts the jobs. A POSIX semaphore is thread-safe, and this one is never freed.
-    private nonisolated(unsafe) let pending = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
+    private nonisolated(unsafe) let jobSemaphore = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
 
     private init(threads: Int) {
-        sem_init(pending, 0, 0)
-        for _ in 0..<threads { _ = SystemThread("baton-tasks") { self.work() } }
+        sem_init(jobSemaphore, 0, 0)
+        for _ in 0..<threads { _ = SystemThread("baton-tasks") { self.runWorkerThread() } }
     }
 
     package func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
         jobs.withLock { $0.append(job) }
-        sem_post(pending)
+        sem_post(jobSemaphore)
     }
 
     /// Starts `work` and returns when it finishes or after `limit`. A timeout does not cancel the work.
@@ -39,10 +39,10 @@ package final class TaskPool: TaskExecutor {
         timer.cancel()
     }
 
-    private func work() {
+    private func runWorkerThread() {
         while true {
             // A signal can interrupt the wait.
-            guard sem_wait(pending) == 0 else { continue }
+            guard sem_wait(jobSemaphore) == 0 else { continue }
             jobs.withLock { $0.popFirst() }?.runSynchronously(on: asUnownedTaskExecutor())
         }
     }

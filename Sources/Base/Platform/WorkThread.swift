@@ -14,7 +14,7 @@ package final class WorkThread: Sendable {
         }
     }
 
-    package func begin(_ work: @escaping @Sendable () -> Void) { inbox.put(work) }
+    package func enqueue(_ work: @escaping @Sendable () -> Void) { inbox.put(work) }
 
     /// Runs `work` on the thread, and suspends the calling task until it returns.
     package func run<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
@@ -31,7 +31,7 @@ package final class WorkThread: Sendable {
     }
 
     /// Like `stop`, but does not wait for the thread, which may be blocked.
-    package func abandon() {
+    package func stopWithoutWaiting() {
         inbox.close()
         thread.join(within: .zero)
     }

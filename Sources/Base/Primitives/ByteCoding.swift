@@ -15,7 +15,7 @@ public struct ByteWriter: Sendable {
     }
 
     /// Writes a variable-length integer (LEB128), which takes 1 to 10 bytes.
-    public mutating func writeVariable(_ value: UInt64) {
+    public mutating func writeVarint(_ value: UInt64) {
         var rest = value
         while rest >= 0x80 {
             bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
@@ -31,7 +31,7 @@ public struct ByteWriter: Sendable {
 
     /// Writes the length as a variable-length integer, followed by the bytes.
     @inlinable public mutating func writeString(_ value: some Collection<UInt8>) {
-        writeVariable(UInt64(value.count))
+        writeVarint(UInt64(value.count))
         bytes.append(contentsOf: value)
     }
 
@@ -39,7 +39,7 @@ public struct ByteWriter: Sendable {
 
     /// Writes a tagged field: the tag, the length and the bytes. Readers preserve fields whose tags they do not know.
     @inlinable public mutating func writeField(_ tag: UInt64, _ value: some Collection<UInt8>) {
-        writeVariable(tag)
+        writeVarint(tag)
         writeString(value)
     }
 }
@@ -91,13 +91,13 @@ public struct ByteReader: Sendable {
     }
 
     /// Reads a variable-length integer (LEB128).
-    @inlinable @inline(__always) public mutating func readVariable() throws(MalformedBytes) -> UInt64 {
-        guard position < end, bytes[position] < 0x80 else { return try readLongVariable() }
+    @inlinable @inline(__always) public mutating func readVarint() throws(MalformedBytes) -> UInt64 {
+        guard position < end, bytes[position] < 0x80 else { return try readMultibyteVarint() }
         position += 1
         return UInt64(bytes[position - 1])
     }
 
-    @usableFromInline mutating func readLongVariable() throws(MalformedBytes) -> UInt64 {
+    @usableFromInline mutating func readMultibyteVarint() throws(MalformedBytes) -> UInt64 {
         var value: UInt64 = 0
         var shift: UInt64 = 0
         while true {
@@ -112,8 +112,8 @@ public struct ByteReader: Sendable {
     }
 
     /// Reads an offset or an epoch. Rejects values from 2^62 on, so that later additions cannot overflow.
-    package mutating func readCounter() throws(MalformedBytes) -> UInt64 {
-        let value = try readVariable()
+    package mutating func readOffsetOrEpoch() throws(MalformedBytes) -> UInt64 {
+        let value = try readVarint()
         guard value < 1 << 62 else { throw MalformedBytes("an offset or epoch is too large") }
         return value
     }
@@ -124,7 +124,7 @@ public struct ByteReader: Sendable {
 
     /// Reads a length-prefixed string without copying it, and returns its range in `bytes`.
     package mutating func readStringRange() throws(MalformedBytes) -> Range<Int> {
-        let count = try readVariable()
+        let count = try readVarint()
         guard count <= UInt64(remaining) else { throw MalformedBytes("a length exceeds the remaining data") }
         let range = position..<position + Int(count)
         position = range.upperBound

@@ -4,11 +4,13 @@ internal import Glibc
 package struct BytePattern: Sendable {
     private let bytes: [UInt8]
     /// The KMP failure function: for each prefix of the pattern, the length of its longest proper prefix that is also its suffix.
-    private var borders: [Int] = [0]
+    private var failureTable: [Int] = [0]
 
     package init(_ text: String) {
         bytes = Array(text.utf8)
-        for byte in bytes.dropFirst() { borders.append(extend(borders[borders.count - 1], by: byte)) }
+        for byte in bytes.dropFirst() {
+            failureTable.append(extendMatch(failureTable[failureTable.count - 1], by: byte))
+        }
     }
 
     /// The first occurrence at or after `start`; nil if there is none or the pattern is empty.
@@ -20,16 +22,16 @@ package struct BytePattern: Sendable {
                 guard let next = text.firstIndex(of: first, from: position) else { return nil }
                 position = next
             }
-            matched = extend(matched, by: text[position])
+            matched = extendMatch(matched, by: text[position])
             position += 1
             if matched == bytes.count { return position - matched..<position }
         }
         return nil
     }
 
-    private func extend(_ length: Int, by byte: UInt8) -> Int {
+    private func extendMatch(_ length: Int, by byte: UInt8) -> Int {
         var length = length
-        while length > 0, bytes[length] != byte { length = borders[length - 1] }
+        while length > 0, bytes[length] != byte { length = failureTable[length - 1] }
         return bytes[length] == byte ? length + 1 : 0
     }
 }

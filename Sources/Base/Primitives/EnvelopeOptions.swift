@@ -4,7 +4,7 @@
 /// mail has none, and then nothing is stored or sent.
 package struct EnvelopeOptions: Hashable, Sendable {
     /// RET: how much of the message a bounce returns (RFC 3461 §4.3).
-    package enum Returned: UInt8, Hashable, Sendable { case whole = 1, header }
+    package enum ReturnedContent: UInt8, Hashable, Sendable { case whole = 1, header }
 
     /// The sender's TLS requirement for onward delivery (RFC 8689).
     package enum TLS: UInt8, Hashable, Sendable {
@@ -22,7 +22,7 @@ package struct EnvelopeOptions: Hashable, Sendable {
     }
 
     private struct Values: Hashable, Sendable {
-        var returned: Returned?
+        var returned: ReturnedContent?
         var envelopeID: [UInt8] = []
         var tls: TLS?
         var priority: Int8?
@@ -31,13 +31,13 @@ package struct EnvelopeOptions: Hashable, Sendable {
     }
 
     /// Nil if no option is set.
-    @Rare private var values: Values? = nil
+    @BoxedOptional private var values: Values? = nil
 
     package init() {}
 
     package var isEmpty: Bool { !_values.isPresent }
 
-    package var returned: Returned? {
+    package var returned: ReturnedContent? {
         get { values?.returned }
         set { change { $0.returned = newValue } }
     }
@@ -75,7 +75,7 @@ package struct EnvelopeOptions: Hashable, Sendable {
     }
 
     /// When the hold of a message accepted at this time ends; nil if the message is not held.
-    package func release(accepted: WallTime) -> WallTime? {
+    package func releaseTime(accepted: WallTime) -> WallTime? {
         switch hold {
         case .interval(let seconds): accepted + .seconds(Int64(seconds))
         case .until(let time): max(time, accepted)
@@ -96,7 +96,7 @@ package struct EnvelopeOptions: Hashable, Sendable {
     }
 
     /// A copy with the options of only the recipients at these indices, in the given order.
-    package func choosing(_ indices: some Sequence<Int>) -> EnvelopeOptions {
+    package func selectingRecipients(_ indices: some Sequence<Int>) -> EnvelopeOptions {
         guard !recipients.isEmpty else { return self }
         var chosen = self
         chosen.change { $0.recipients = [] }

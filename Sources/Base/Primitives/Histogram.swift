@@ -63,7 +63,7 @@ package struct Histogram: Hashable, Sendable {
 
     // MARK: Serialization
 
-    package var filled: [(bucket: Int, count: UInt64)] {
+    package var nonEmptyBuckets: [(bucket: Int, count: UInt64)] {
         counts.enumerated().compactMap { $1 > 0 ? (bucket: $0, count: $1) : nil }
     }
 

@@ -42,7 +42,7 @@ package enum IPAddress: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// The address as an `in6_addr`; all zeros for an IPv4 address.
-    package var six: in6_addr {
+    package var in6Address: in6_addr {
         var address = in6_addr()
         if case .v6(let high, let low, _) = self {
             withUnsafeMutableBytes(of: &address) {
@@ -55,7 +55,7 @@ package enum IPAddress: Hashable, Sendable, CustomStringConvertible {
 
     /// Converts between `192.0.2.1` and the IPv4-mapped `::ffff:192.0.2.1` (RFC 4291 §2.5.5.2). Nil for other IPv6
     /// addresses.
-    package var otherForm: IPAddress? {
+    package var ipv4MappedCounterpart: IPAddress? {
         switch self {
         case .v4(let bits): .v6(high: 0, low: 0xffff << 32 | UInt64(bits))
         case .v6(high: 0, let low, _) where low >> 32 == 0xffff: .v4(UInt32(truncatingIfNeeded: low))
@@ -78,7 +78,7 @@ package enum IPAddress: Hashable, Sendable, CustomStringConvertible {
             var address = in_addr(s_addr: bits.bigEndian)
             inet_ntop(AF_INET, &address, &buffer, socklen_t(buffer.count))
         case .v6(_, _, let scope):
-            var address = six
+            var address = in6Address
             inet_ntop(AF_INET6, &address, &buffer, socklen_t(buffer.count))
             if scope != 0 { suffix = "%\(scope)" }
         }

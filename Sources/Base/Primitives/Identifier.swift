@@ -126,7 +126,7 @@ private func crockfordValue(_ byte: UInt8) -> UInt8? {
 package struct ULIDGenerator: Sendable {
     private var random: SeededRandom
     private var last = ULID.zero
-    private var isRaised = false
+    private var wasRaisedToFloor = false
 
     package init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
@@ -134,7 +134,7 @@ package struct ULIDGenerator: Sendable {
     package mutating func raise(to floor: ULID) {
         guard floor > last else { return }
         last = floor
-        isRaised = true
+        wasRaisedToFloor = true
     }
 
     package mutating func next(at wall: WallTime) -> ULID {
@@ -143,14 +143,14 @@ package struct ULIDGenerator: Sendable {
         let floor = last.high >> 16
         if milliseconds > floor || !last.time.agrees(with: fresh.time) {
             last = fresh
-        } else if isRaised, floor < (1 << 48) - 1 {
+        } else if wasRaisedToFloor, floor < (1 << 48) - 1 {
             // Skip to the next millisecond: the previous process may have issued the successor of `floor` without
             // storing it.
             last = ULID(high: (floor + 1) << 16 | fresh.high & 0xffff, low: fresh.low)
         } else {
             last = last.successor
         }
-        isRaised = false
+        wasRaisedToFloor = false
         return last
     }
 }

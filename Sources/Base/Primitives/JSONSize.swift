@@ -2,7 +2,7 @@
 /// structure, which is expensive: `JSONDecoder` throws several errors per value, each with the whole path to that value.
 package struct JSONSize {
     /// The number of JSON values, including nested ones. It is an overestimate: each empty list or object counts twice.
-    package private(set) var values = 1
+    package private(set) var valueCount = 1
     package private(set) var depth = 0
 
     package init(of json: [UInt8]) {
@@ -13,10 +13,10 @@ package struct JSONSize {
             case UInt8(ascii: "\""): isInString.toggle()
             case _ where isInString: isEscaped = byte == UInt8(ascii: "\\")
             case UInt8(ascii: "["), UInt8(ascii: "{"):
-                (level, values) = (level + 1, values + 1)
+                (level, valueCount) = (level + 1, valueCount + 1)
                 depth = max(depth, level)
             case UInt8(ascii: "]"), UInt8(ascii: "}"): level -= 1
-            case UInt8(ascii: ","): values += 1
+            case UInt8(ascii: ","): valueCount += 1
             default: break
             }
         }

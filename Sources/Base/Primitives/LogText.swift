@@ -6,29 +6,29 @@ package struct LogText: ~Copyable {
     package enum Format: String, Hashable, Sendable { case text, json }
 
     package let format: Format
-    private var memory = UnsafeMutablePointer<UInt8>.allocate(capacity: LogText.smallest)
-    private var capacity = LogText.smallest
+    private var buffer = UnsafeMutablePointer<UInt8>.allocate(capacity: LogText.initialCapacity)
+    private var capacity = LogText.initialCapacity
     private var count = 0
-    /// The formatted timestamp of `stampedSecond`, without its milliseconds. It is cached because many lines share it.
-    private let stamp = UnsafeMutablePointer<UInt8>.allocate(capacity: LogText.stampSize)
-    private var stampedSecond = Int64.min
+    /// The formatted timestamp of `cachedTimestampSecond`, without its milliseconds. It is cached because many lines share it.
+    private let cachedTimestamp = UnsafeMutablePointer<UInt8>.allocate(capacity: LogText.timestampLength)
+    private var cachedTimestampSecond = Int64.min
 
-    private static let smallest = 64 << 10
+    private static let initialCapacity = 64 << 10
     /// The length of a timestamp such as `2026-11-24T12:04:31.`.
-    private static let stampSize = 20
-    /// The extra bytes that `room` reserves for a field's separators and quotes, or for a number or an ID.
-    private static let overhead = 64
+    private static let timestampLength = 20
+    /// The extra bytes that `ensureCapacity` reserves for a field's separators and quotes, or for a number or an ID.
+    private static let fieldOverheadBytes = 64
 
     package init(_ format: Format) { self.format = format }
 
     deinit {
-        memory.deallocate()
-        stamp.deallocate()
+        buffer.deallocate()
+        cachedTimestamp.deallocate()
     }
 
     /// Begins a line for an event such as `accepted`, stamped in UTC.
     package mutating func begin(_ event: StaticString, at wall: WallTime) {
-        room(event.utf8CodeUnitCount)
+        ensureCapacity(event.utf8CodeUnitCount)
         if format == .json { append(#"{"time":""#) }
         appendTime(wall)
         append(format == .json ? #"","event":""# : " ")
@@ -37,20 +37,20 @@ package struct LogText: ~Copyable {
     }
 
     /// Writes text at the start of the next line, before its timestamp. Call it before `begin`.
-    package mutating func prefix(_ text: StaticString) {
-        room(text.utf8CodeUnitCount)
+    package mutating func appendLinePrefix(_ text: StaticString) {
+        ensureCapacity(text.utf8CodeUnitCount)
         append(text)
     }
 
     package mutating func end() {
-        room(0)
+        ensureCapacity(0)
         if format == .json { append(0x7d) }
         append(0x0a)
     }
 
     /// Calls `body` with the buffered lines. The pointer is valid only during the call.
     package borrowing func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
-        body(UnsafeRawBufferPointer(start: memory, count: count))
+        body(UnsafeRawBufferPointer(start: buffer, count: count))
     }
 
     package mutating func clear() { count = 0 }
@@ -76,7 +76,7 @@ package struct LogText: ~Copyable {
     package mutating func add(_ key: StaticString, _ value: ULID) {
         beginField(key, 0)
         if format == .json { append(0x22) }
-        value.write(to: memory + count)
+        value.write(to: buffer + count)
         count += ULID.textSize
         if format == .json { append(0x22) }
     }
@@ -102,9 +102,9 @@ package struct LogText: ~Copyable {
     @inline(__always)
     private mutating func beginField(_ key: StaticString, _ size: Int) {
         let length = key.utf8CodeUnitCount
-        room(size + length)
+        ensureCapacity(size + length)
         guard format == .text else { return beginMember(key) }
-        let start = memory + count
+        let start = buffer + count
         count &+= length &+ 2
         (start[0], start[length &+ 1]) = (0x20, 0x3d)
         (start + 1).update(from: key.utf8Start, count: length)
@@ -131,7 +131,7 @@ package struct LogText: ~Copyable {
             isQuoted = isQuoted || value.hasByte { $0.bytes(equalTo: 0x20) | $0.bytes(equalTo: 0x3d) }
         }
         if isQuoted { append(0x22) }
-        UnsafeMutableRawBufferPointer(start: memory + count, count: value.count).copyMemory(from: value)
+        UnsafeMutableRawBufferPointer(start: buffer + count, count: value.count).copyMemory(from: value)
         count += value.count
         if isQuoted { append(0x22) }
     }
@@ -141,7 +141,7 @@ package struct LogText: ~Copyable {
         // Replace invalid UTF-8 first, because JSON parsers would reject the whole line.
         let text = String(decoding: value, as: UTF8.self)
         // In the worst case each byte becomes a six-character escape.
-        room(6 * text.utf8.count)
+        ensureCapacity(6 * text.utf8.count)
         for scalar in text.unicodeScalars {
             switch scalar.value {
             case 0x22: append(#"\""#)
@@ -161,30 +161,30 @@ package struct LogText: ~Copyable {
         append(0x22)
     }
 
-    // MARK: Unchecked appends, for which `room` has reserved space
+    // MARK: Unchecked appends, for which `ensureCapacity` has reserved space
 
     @inline(__always)
-    private mutating func room(_ size: Int) {
-        if capacity - count < size + LogText.overhead { grow(by: size) }
+    private mutating func ensureCapacity(_ size: Int) {
+        if capacity - count < size + LogText.fieldOverheadBytes { grow(by: size) }
     }
 
     private mutating func grow(by size: Int) {
-        capacity = max(2 * capacity, count + size + LogText.overhead)
+        capacity = max(2 * capacity, count + size + LogText.fieldOverheadBytes)
         let larger = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
-        larger.update(from: memory, count: count)
-        memory.deallocate()
-        memory = larger
+        larger.update(from: buffer, count: count)
+        buffer.deallocate()
+        buffer = larger
     }
 
     @inline(__always)
     private mutating func append(_ byte: UInt8) {
-        memory[count] = byte
+        buffer[count] = byte
         count += 1
     }
 
     @inline(__always)
     private mutating func append(_ text: StaticString) {
-        (memory + count).update(from: text.utf8Start, count: text.utf8CodeUnitCount)
+        (buffer + count).update(from: text.utf8Start, count: text.utf8CodeUnitCount)
         count += text.utf8CodeUnitCount
     }
 
@@ -211,7 +211,7 @@ package struct LogText: ~Copyable {
     @inline(__always)
     private mutating func append(digits number: some BinaryInteger, _ size: Int) {
         var rest = UInt(number)
-        let start = memory + count
+        let start = buffer + count
         for position in (0..<size).reversed() {
             start[position] = 0x30 + UInt8(truncatingIfNeeded: rest % 10)
             rest /= 10
@@ -221,19 +221,19 @@ package struct LogText: ~Copyable {
 
     private mutating func appendTime(_ wall: WallTime) {
         let (second, millisecond) = wall.milliseconds.quotientAndRemainder(dividingBy: 1000)
-        guard second == stampedSecond, millisecond >= 0 else {
+        guard second == cachedTimestampSecond, millisecond >= 0 else {
             var text = wall.rfc3339
             text.withUTF8 { text in
                 guard let start = text.baseAddress else { return }
-                stamp.update(from: start, count: LogText.stampSize)
-                (memory + count).update(from: start, count: text.count)
+                cachedTimestamp.update(from: start, count: LogText.timestampLength)
+                (buffer + count).update(from: start, count: text.count)
                 count += text.count
             }
-            stampedSecond = millisecond < 0 ? .min : second
+            cachedTimestampSecond = millisecond < 0 ? .min : second
             return
         }
-        (memory + count).update(from: stamp, count: LogText.stampSize)
-        count += LogText.stampSize
+        (buffer + count).update(from: cachedTimestamp, count: LogText.timestampLength)
+        count += LogText.timestampLength
         append(digits: millisecond, 3)
         append(0x5a)
     }

@@ -2,18 +2,18 @@
 // Sendable: the bytes are immutable, and stay valid until the last reference is released.
 @usableFromInline package final class RequestBody: @unchecked Sendable {
     @usableFromInline let bytes: UnsafeRawBufferPointer
-    private let evict: (() -> Void)?
+    private let evictPages: (() -> Void)?
     private let release: () -> Void
 
     /// About this many bytes of a mapped file stay in memory while it is read sequentially.
-    package static let window = 512 << 10
+    package static let residentWindowBytes = 512 << 10
 
     /// - Parameters:
     ///   - evict: Drops the pages of a mapped file from memory. They are loaded again on their next use.
     ///   - release: Frees the memory. It is called once.
-    package init(_ bytes: UnsafeRawBufferPointer, evict: (() -> Void)? = nil, release: @escaping () -> Void) {
+    package init(_ bytes: UnsafeRawBufferPointer, evictPages: (() -> Void)? = nil, release: @escaping () -> Void) {
         self.bytes = bytes
-        self.evict = evict
+        self.evictPages = evictPages
         self.release = release
     }
 
@@ -26,16 +26,18 @@
     deinit { release() }
 
     package var count: Int { bytes.count }
-    package var all: Range<Int> { 0..<bytes.count }
+    package var fullRange: Range<Int> { 0..<bytes.count }
 
-    /// Call this after reading a range. It evicts a mapped file's pages after each `window`, so that few stay in memory.
+    /// Call this after reading a range. It evicts a mapped file's pages after each `residentWindowBytes`, so that few stay in memory.
     package func didRead(_ range: Range<Int>) {
-        if range.lowerBound / RequestBody.window != range.upperBound / RequestBody.window { evict?() }
+        if range.lowerBound / RequestBody.residentWindowBytes != range.upperBound / RequestBody.residentWindowBytes {
+            evictPages?()
+        }
     }
 
     /// A copy of the part of the range that is inside the body.
     package subscript(range: Range<Int>) -> [UInt8] {
-        let range = range.clamped(to: all)
+        let range = range.clamped(to: fullRange)
         defer { didRead(range) }
         return Array(UnsafeRawBufferPointer(rebasing: bytes[range]))
     }

@@ -43,9 +43,9 @@ public struct WallTime: Hashable, Comparable, Sendable {
 
     package static var epoch: WallTime { WallTime(milliseconds: 0) }
     /// The largest difference at which two wall clocks are considered to agree. A larger jump of one clock is a *step*.
-    private static let toleratedMilliseconds: UInt64 = 60_000
+    private static let maximumSkewMilliseconds: UInt64 = 60_000
     /// After a node starts or its clock steps, mail and events are retried for this long before they may expire.
-    package static var gracePeriod: Duration { .seconds(600) }
+    package static var expiryGracePeriod: Duration { .seconds(600) }
 
     /// Whether `a` is earlier than `b`.
     @inlinable public static func < (a: WallTime, b: WallTime) -> Bool { a.milliseconds < b.milliseconds }
@@ -65,7 +65,7 @@ public struct WallTime: Hashable, Comparable, Sendable {
     /// Whether the two times differ by at most a minute.
     package func agrees(with other: WallTime) -> Bool {
         let (difference, overflow) = milliseconds.subtractingReportingOverflow(other.milliseconds)
-        return !overflow && difference.magnitude <= WallTime.toleratedMilliseconds
+        return !overflow && difference.magnitude <= WallTime.maximumSkewMilliseconds
     }
 }
 
@@ -139,11 +139,11 @@ extension WallTime {
     /// The time in RFC 3339 format: `2026-11-24T12:04:31.123Z`.
     package var rfc3339: String {
         let c = civil
-        return "\(padded(c.year, 4))-\(padded(c.month, 2))-\(padded(c.day, 2))T\(clock)Z"
+        return "\(padded(c.year, 4))-\(padded(c.month, 2))-\(padded(c.day, 2))T\(timeOfDayText)Z"
     }
 
     /// The time of day in UTC: `12:04:31.123`.
-    package var clock: String {
+    package var timeOfDayText: String {
         let c = civil
         return "\(padded(c.hour, 2)):\(padded(c.minute, 2)):\(padded(c.second, 2)).\(padded(c.millisecond, 3))"
     }

@@ -79,17 +79,17 @@ extension Duration {
 
 /// A number of recipients or messages per period: `50/s`, `30/m`, `10000/d`, `10000/24h`, `50 messages/s`.
 package struct Rate: Hashable, Sendable {
-    package enum Counted: Hashable, Sendable { case recipients, messages }
+    package enum CountedUnit: Hashable, Sendable { case recipients, messages }
 
     package var count: Double
     package var period: Duration
-    package var counted: Counted
+    package var counted: CountedUnit
     /// True for `/24h`, which applies to a sliding window of 24 hours, whereas `/d` applies to each UTC day.
     package private(set) var isRolling = false
 
     package var perSecond: Double { count / period.inSeconds }
 
-    package init(_ count: Double, _ counted: Counted, per period: Duration) {
+    package init(_ count: Double, _ counted: CountedUnit, per period: Duration) {
         self.count = count
         self.counted = counted
         self.period = period

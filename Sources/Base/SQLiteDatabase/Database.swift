@@ -13,7 +13,7 @@ package struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible
     }
 
     package var isDamaged: Bool { [SQLITE_CORRUPT, SQLITE_NOTADB].contains(code & 0xff) }
-    /// Whether the statement was interrupted by the time limit of `limit(to:)`.
+    /// Whether the statement was interrupted by the time limit of `limitRunTime(to:)`.
     package var isInterrupted: Bool { code & 0xff == SQLITE_INTERRUPT }
 
     package static func damaged(_ text: String) -> DatabaseError { .init(code: SQLITE_CORRUPT, description: text) }
@@ -69,22 +69,22 @@ package final class Database {
 
     package enum Mode { case create, write, read }
 
-    private static let countsNoMemory = baton_sqlite_counts_no_memory() == SQLITE_OK
+    private static let didDisableMemoryStatistics = baton_sqlite_counts_no_memory() == SQLITE_OK
 
     private let handle: OpaquePointer
     private var prepared: [String: OpaquePointer] = [:]
-    /// The deadline that `limit(to:)` set. It is allocated, because SQLite's progress handler holds its address.
-    private let end = UnsafeMutablePointer<Int64>.allocate(capacity: 1)
+    /// The deadline that `limitRunTime(to:)` set. It is allocated, because SQLite's progress handler holds its address.
+    private let deadlineNanoseconds = UnsafeMutablePointer<Int64>.allocate(capacity: 1)
 
     package init(_ path: String, _ mode: Mode) throws(DatabaseError) {
-        _ = Database.countsNoMemory
+        _ = Database.didDisableMemoryStatistics
         var opened: OpaquePointer?
         let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | (mode == .create ? SQLITE_OPEN_CREATE : 0)
         let code = sqlite3_open_v2(path, &opened, flags, nil)
         guard code == SQLITE_OK, let opened else {
             let text = opened.map { String(cString: sqlite3_errmsg($0)) } ?? "out of memory"
             sqlite3_close_v2(opened)
-            end.deallocate()
+            deadlineNanoseconds.deallocate()
             throw DatabaseError(code: code, description: "\(path): \(text)")
         }
         handle = opened
@@ -96,7 +96,7 @@ package final class Database {
     deinit {
         for statement in prepared.values { sqlite3_finalize(statement) }
         sqlite3_close_v2(handle)
-        end.deallocate()
+        deadlineNanoseconds.deallocate()
     }
 
     /// Runs several statements that return no rows.
@@ -106,7 +106,7 @@ package final class Database {
 
     /// Gives the connection a lookaside memory pool, which speeds up repeated statements. Call this before any
     /// statement runs.
-    package func keepMemory() { _ = baton_sqlite_keep_memory(handle, 1200, 100) }
+    package func enableLookasideMemory() { _ = baton_sqlite_keep_memory(handle, 1200, 100) }
 
     package func run(_ sql: String, _ values: [Value] = [], row visit: (Row) -> Void = { _ in }) throws(DatabaseError) {
         let prepared = try statement(sql)
@@ -146,17 +146,18 @@ package final class Database {
         }
     }
 
-    package var changes: Int { Int(sqlite3_changes(handle)) }
-    package var lastKey: Int64 { sqlite3_last_insert_rowid(handle) }
+    package var changedRowCount: Int { Int(sqlite3_changes(handle)) }
+    package var lastInsertedRowID: Int64 { sqlite3_last_insert_rowid(handle) }
 
     /// Sets a time limit from now. A statement that is running after that fails with `isInterrupted`.
-    package func limit(to time: Duration) {
-        end.pointee = Database.clock + time.nanoseconds
+    package func limitRunTime(to time: Duration) {
+        deadlineNanoseconds.pointee = Database.monotonicNanoseconds + time.nanoseconds
         sqlite3_progress_handler(
-            handle, 10_000, { $0.map { Database.clock > $0.load(as: Int64.self) ? 1 : 0 } ?? 0 }, end)
+            handle, 10_000, { $0.map { Database.monotonicNanoseconds > $0.load(as: Int64.self) ? 1 : 0 } ?? 0 },
+            deadlineNanoseconds)
     }
 
-    private static var clock: Int64 {
+    private static var monotonicNanoseconds: Int64 {
         var time = timespec()
         clock_gettime(CLOCK_MONOTONIC, &time)
         return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)

@@ -19,22 +19,22 @@ package struct Contact: Hashable, Sendable {
     package static let maximumAttributes = 100
     /// The limit for all attribute names and values together, in bytes.
     package static let maximumSize = 16 << 10
-    package static let maximumName = 64
+    package static let maximumAttributeNameLength = 64
     /// The fixed columns of an export, which cannot be attribute names.
     package static let reservedNames = ["email", "unsubscribed"]
 
     package let address: String
-    package let added: WallTime
+    package let addedAt: WallTime
     /// Names are unique, ignoring case, and no value is empty.
     package private(set) var attributes: [Attribute] = []
 
-    package init(address: String, added: WallTime) throws(ContactError) {
+    package init(address: String, addedAt: WallTime) throws(ContactError) {
         let address = address.withoutInvisibles
         guard let parsed = try? Address(path: address.utf8), parsed.hasDomain else {
             throw ContactError(
                 address.isEmpty ? "the address is missing" : "\(address.prefix(300)) is not a valid address")
         }
-        (self.address, self.added) = (parsed.description, added)
+        (self.address, self.addedAt) = (parsed.description, addedAt)
     }
 
     /// Sets these attributes and keeps the others. An attribute with an empty value is removed.
@@ -60,9 +60,11 @@ package struct Contact: Hashable, Sendable {
 
     /// Throws unless the name can be used in templates and filters.
     package static func check(attributeName name: String) throws(ContactError) {
-        guard (1...maximumName).contains(name.utf8.count), name.unicodeScalars.allSatisfy(\.isInName) else {
+        guard (1...maximumAttributeNameLength).contains(name.utf8.count),
+            name.unicodeScalars.allSatisfy(\.isNameCharacter)
+        else {
             throw ContactError(
-                "\"\(name.prefix(100))\": the name of an attribute must have 1 to \(maximumName) letters, digits or underscores"
+                "\"\(name.prefix(100))\": the name of an attribute must have 1 to \(maximumAttributeNameLength) letters, digits or underscores"
             )
         }
         guard !reservedNames.contains(where: { $0.utf8.equalsIgnoringCase(name.utf8) }) else {
@@ -72,7 +74,7 @@ package struct Contact: Hashable, Sendable {
 
     /// Turns a column heading into an attribute name: `First Name` becomes `first_name`. A valid name stays as it is.
     package static func attributeName(forHeading heading: String) -> String {
-        let words = heading.unicodeScalars.split { !$0.isInName }.map(String.init)
+        let words = heading.unicodeScalars.split { !$0.isNameCharacter }.map(String.init)
         return words == [heading] ? heading : words.joined(separator: "_").lowercased()
     }
 
@@ -95,11 +97,11 @@ package struct Contact: Hashable, Sendable {
         Base64.encodeForURL(Array(SHA256.hash(Array("\(key)\t\(spelling)".utf8)).prefix(11)))
     }
 
-    /// The stored form: the address, `added`, and then each attribute's name and value. `FilterMatcher` reads it too.
+    /// The stored form: the address, `addedAt`, and then each attribute's name and value. `FilterMatcher` reads it too.
     package var encoded: [UInt8] {
         var writer = ByteWriter(reserving: 128)
         writer.writeString(address)
-        writer.writeVariable(UInt64(bitPattern: added.milliseconds))
+        writer.writeVarint(UInt64(bitPattern: addedAt.milliseconds))
         for attribute in attributes {
             writer.writeString(attribute.name)
             writer.writeString(attribute.value)
@@ -110,13 +112,13 @@ package struct Contact: Hashable, Sendable {
     package init(encoded: [UInt8]) throws(MalformedBytes) {
         var reader = ByteReader(encoded)
         address = try reader.readText()
-        added = WallTime(milliseconds: Int64(bitPattern: try reader.readVariable()))
+        addedAt = WallTime(milliseconds: Int64(bitPattern: try reader.readVarint()))
         while !reader.isAtEnd { attributes.append(Attribute(try reader.readText(), try reader.readText())) }
     }
 }
 
 extension Unicode.Scalar {
-    var isInName: Bool {
+    var isNameCharacter: Bool {
         guard isASCII else { return properties.isXIDContinue }
         return (0x61...0x7a).contains(UInt8(value).lowercased) || (0x30...0x39).contains(value) || self == "_"
     }

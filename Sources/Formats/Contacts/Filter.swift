@@ -9,7 +9,7 @@ package struct Filter: Sendable {
         var isTime: Bool { self == .added || self == .opened || self == .clicked }
     }
 
-    enum Order: Sendable {
+    enum ComparisonOperator: Sendable {
         case less, atMost, equal, atLeast, greater
 
         func holds<Value: Comparable>(_ a: Value, _ b: Value) -> Bool {
@@ -41,11 +41,11 @@ package struct Filter: Sendable {
     /// A test of one field. Text operands are in lower case.
     enum Test: Equatable, Sendable {
         case exists
-        case text(Order, [UInt8])
+        case text(ComparisonOperator, [UInt8])
         /// Compares only the date (`YYYY-MM-DD`) at the start of the value.
-        case day(Order, [UInt8])
-        case number(Order, Double)
-        case time(Order, WallTime)
+        case day(ComparisonOperator, [UInt8])
+        case number(ComparisonOperator, Double)
+        case time(ComparisonOperator, WallTime)
         case within(Duration)
         case contains(SearchText), startsWith([UInt8]), endsWith([UInt8])
     }

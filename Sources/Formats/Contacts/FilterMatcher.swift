@@ -5,16 +5,16 @@ package struct FilterMatcher {
     private let filter: Filter
     private let names: [[UInt8]]
     private let now: WallTime
-    private var isSeen: [Bool]
+    private var isAttributeSeen: [Bool]
     /// For each attribute, the first value that was compared as a number or a date, but could not be parsed as one.
-    private var unreadable: [String?]
+    private var unparsableExamples: [String?]
     /// The first value such as `1.200` that would give the other result if its point separated thousands.
-    private var ambiguous: String?
+    private var ambiguousNumberExample: String?
 
     // The state for the contact that is being matched.
     private var bytes: [UInt8] = []
-    private var address = 0..<0
-    private var values: [Range<Int>]
+    private var addressRange = 0..<0
+    private var valueRanges: [Range<Int>]
     private var times: (added: WallTime?, opened: WallTime?, clicked: WallTime?)
     /// The value under test, in lower case.
     private var text: [UInt8] = []
@@ -22,22 +22,22 @@ package struct FilterMatcher {
     package init(_ filter: Filter, at now: WallTime) {
         (self.filter, self.now) = (filter, now)
         names = filter.attributes.map { $0.utf8.map(\.lowercased) }
-        isSeen = names.map { _ in false }
-        unreadable = names.map { _ in nil }
-        values = names.map { _ in 0..<0 }
+        isAttributeSeen = names.map { _ in false }
+        unparsableExamples = names.map { _ in nil }
+        valueRanges = names.map { _ in 0..<0 }
     }
 
     /// The attributes in the filter that no contact has had so far. They are probably misspelt.
-    package var unknownAttributes: [String] { zip(filter.attributes, isSeen).filter { !$1 }.map(\.0) }
+    package var unknownAttributes: [String] { zip(filter.attributes, isAttributeSeen).filter { !$1 }.map(\.0) }
 
     package var warnings: [String] {
-        let unclear = ambiguous.map {
+        let unclear = ambiguousNumberExample.map {
             [
                 "a value such as \($0) has a decimal point here; for a whole number, import it with --column NAME=decimal-comma"
             ]
         }
         return (unclear ?? [])
-            + zip(filter.attributes, unreadable).compactMap { name, example in
+            + zip(filter.attributes, unparsableExamples).compactMap { name, example in
                 example.map {
                     "some values of \(name), such as \"\($0)\", are not numbers or ISO dates, and never match"
                 }
@@ -49,13 +49,13 @@ package struct FilterMatcher {
         throws(MalformedBytes) -> Bool
     {
         var reader = ByteReader(encoded)
-        (bytes, address) = (encoded, try reader.readStringRange())
-        times = (WallTime(milliseconds: Int64(bitPattern: try reader.readVariable())), opened, clicked)
-        for index in values.indices { values[index] = 0..<0 }
+        (bytes, addressRange) = (encoded, try reader.readStringRange())
+        times = (WallTime(milliseconds: Int64(bitPattern: try reader.readVarint())), opened, clicked)
+        for index in valueRanges.indices { valueRanges[index] = 0..<0 }
         while !reader.isAtEnd {
             let (name, value) = (try reader.readStringRange(), try reader.readStringRange())
             for index in names.indices where isEqual(name, toLowercase: names[index]) {
-                (values[index], isSeen[index]) = (value, true)
+                (valueRanges[index], isAttributeSeen[index]) = (value, true)
             }
         }
         return holds(filter.expression)
@@ -73,7 +73,7 @@ package struct FilterMatcher {
         case .not(let inner): !holds(inner)
         case .all(let terms): terms.allSatisfy { holds($0) }
         case .any(let terms): terms.contains { holds($0) }
-        case .test(.email, let test): holds(test, forTextIn: address) ?? false
+        case .test(.email, let test): holds(test, forTextIn: addressRange) ?? false
         case .test(.attribute(let index), let test): holds(test, forAttribute: index)
         case .test(.added, let test): holds(test, for: times.added)
         case .test(.opened, let test): holds(test, for: times.opened)
@@ -92,9 +92,10 @@ package struct FilterMatcher {
     }
 
     private mutating func holds(_ test: Filter.Test, forAttribute index: Int) -> Bool {
-        if let result = holds(test, forTextIn: values[index]) { return result }
-        unreadable[index] =
-            unreadable[index] ?? String(decoding: bytes[values[index]].characterSafePrefix(100), as: UTF8.self)
+        if let result = holds(test, forTextIn: valueRanges[index]) { return result }
+        unparsableExamples[index] =
+            unparsableExamples[index]
+            ?? String(decoding: bytes[valueRanges[index]].characterSafePrefix(100), as: UTF8.self)
         return false
     }
 
@@ -119,10 +120,10 @@ package struct FilterMatcher {
             return order.holds(text.starts(with: day) ? 0 : text.lexicographicallyPrecedes(day) ? -1 : 1, 0)
         case .number(let order, let other):
             guard let number = Double(decimal: text) else { return nil }
-            if ambiguous == nil, text.dropLast(3).last == 0x2e, (1..<1000).contains(abs(number)),
+            if ambiguousNumberExample == nil, text.dropLast(3).last == 0x2e, (1..<1000).contains(abs(number)),
                 order.holds(number, other) != order.holds((number * 1000).rounded(), other)
             {
-                ambiguous = String(decoding: text, as: UTF8.self)
+                ambiguousNumberExample = String(decoding: text, as: UTF8.self)
             }
             return order.holds(number, other)
         case .time, .within: return WallTime(date: text).map { holds(test, for: $0) }

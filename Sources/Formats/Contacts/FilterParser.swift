@@ -4,10 +4,10 @@ package import Primitives
 struct FilterParser {
     private static let maximumBytes = 4096
     private static let maximumDepth = 32
-    private static let builtIn: [String: Filter.Field] = [
+    private static let builtInFields: [String: Filter.Field] = [
         "email": .email, "added": .added, "opened": .opened, "clicked": .clicked,
     ]
-    private static let orders: [String: Filter.Order] = [
+    private static let comparisonOperators: [String: Filter.ComparisonOperator] = [
         "=": .equal, "==": .equal, "<": .less, "<=": .atMost, ">": .greater, ">=": .atLeast,
     ]
 
@@ -24,7 +24,7 @@ struct FilterParser {
     }
 
     mutating func parse() throws(ContactError) -> Filter.Expression {
-        let expression = try disjunction(depth: 0)
+        let expression = try parseDisjunction(depth: 0)
         guard next.kind == .end else { throw next.error(expected: "\"and\", \"or\" or the end") }
         return expression
     }
@@ -32,7 +32,7 @@ struct FilterParser {
     private var next: FilterToken { tokens[position] }
 
     private mutating func take(_ keyword: String) -> Bool {
-        guard next.spells(keyword) else { return false }
+        guard next.isKeyword(keyword) else { return false }
         position += 1
         return true
     }
@@ -41,35 +41,36 @@ struct FilterParser {
         guard take(keyword) else { throw next.error(expected: "\"\(keyword)\"") }
     }
 
-    private mutating func disjunction(depth: Int) throws(ContactError) -> Filter.Expression {
+    private mutating func parseDisjunction(depth: Int) throws(ContactError) -> Filter.Expression {
         var alternatives: [Filter.Expression] = []
         repeat {
             var terms: [Filter.Expression] = []
-            repeat { terms.append(try term(depth: depth)) } while take("and")
+            repeat { terms.append(try parseTerm(depth: depth)) } while take("and")
             alternatives.append(terms.count == 1 ? terms[0] : .all(terms))
         } while take("or")
         return alternatives.count == 1 ? alternatives[0] : .any(alternatives)
     }
 
-    private mutating func term(depth: Int) throws(ContactError) -> Filter.Expression {
+    private mutating func parseTerm(depth: Int) throws(ContactError) -> Filter.Expression {
         guard depth < FilterParser.maximumDepth else {
             throw ContactError("column \(next.column): a filter can have at most \(FilterParser.maximumDepth) levels")
         }
-        if take("not") { return .not(try term(depth: depth + 1)) }
-        guard take("(") else { return try condition(on: field()) }
-        let expression = try disjunction(depth: depth + 1)
+        if take("not") { return .not(try parseTerm(depth: depth + 1)) }
+        guard take("(") else { return try parseCondition(on: parseField()) }
+        let expression = try parseDisjunction(depth: depth + 1)
         try expect(")")
         return expression
     }
 
-    private mutating func field() throws(ContactError) -> Filter.Field {
+    private mutating func parseField() throws(ContactError) -> Filter.Field {
         let token = next
-        let isName = !token.text.isEmpty && token.text.unicodeScalars.allSatisfy(\.isInName)
-        guard isName, token.kind == .word || token.kind == .quotedName, !token.spells("and"), !token.spells("or") else {
+        let isName = !token.text.isEmpty && token.text.unicodeScalars.allSatisfy(\.isNameCharacter)
+        guard isName, token.kind == .word || token.kind == .quotedName, !token.isKeyword("and"), !token.isKeyword("or")
+        else {
             throw token.error(expected: "the name of an attribute")
         }
         position += 1
-        if token.kind == .word, let field = FilterParser.builtIn[token.text.lowercased()] {
+        if token.kind == .word, let field = FilterParser.builtInFields[token.text.lowercased()] {
             fields.insert(field)
             return field
         }
@@ -80,41 +81,41 @@ struct FilterParser {
         return .attribute(attributes.count - 1)
     }
 
-    private mutating func condition(on field: Filter.Field) throws(ContactError) -> Filter.Expression {
+    private mutating func parseCondition(on field: Filter.Field) throws(ContactError) -> Filter.Expression {
         if take("exists") { return .test(field, .exists) }
-        if take("within") { return .test(field, .within(try duration())) }
-        if field.isTime { return .test(field, try timeTest()) }
-        if take("!=") || take("<>") { return .not(.test(field, try comparison(.equal))) }
-        if next.kind == .symbol, let order = FilterParser.orders[next.text] {
+        if take("within") { return .test(field, .within(try parseDuration())) }
+        if field.isTime { return .test(field, try parseTimeTest()) }
+        if take("!=") || take("<>") { return .not(.test(field, try parseComparison(.equal))) }
+        if next.kind == .symbol, let order = FilterParser.comparisonOperators[next.text] {
             position += 1
-            return .test(field, try comparison(order))
+            return .test(field, try parseComparison(order))
         }
         let isNegated = take("not")
-        let expression = try wordCondition(on: field)
+        let expression = try parseKeywordCondition(on: field)
         return isNegated ? .not(expression) : expression
     }
 
-    private mutating func wordCondition(on field: Filter.Field) throws(ContactError) -> Filter.Expression {
-        if take("contains") { return .test(field, .contains(Filter.SearchText(try text()))) }
+    private mutating func parseKeywordCondition(on field: Filter.Field) throws(ContactError) -> Filter.Expression {
+        if take("contains") { return .test(field, .contains(Filter.SearchText(try parseQuotedText()))) }
         for (keyword, test) in [("starts", Filter.Test.startsWith), ("ends", Filter.Test.endsWith)] where take(keyword)
         {
             try expect("with")
-            return .test(field, test(try text()))
+            return .test(field, test(try parseQuotedText()))
         }
         guard take("in") else {
             throw next.error(expected: "=, !=, <, <=, >, >=, in, contains, starts with, ends with, exists or within")
         }
         try expect("(")
         var alternatives: [Filter.Expression] = []
-        repeat { alternatives.append(.test(field, try comparison(.equal))) } while take(",")
+        repeat { alternatives.append(.test(field, try parseComparison(.equal))) } while take(",")
         try expect(")")
         return .any(alternatives)
     }
 
     /// Parses the test of a time field. A field without an operator tests only that the time exists.
-    private mutating func timeTest() throws(ContactError) -> Filter.Test {
-        guard next.kind == .symbol, !next.spells(")") else { return .exists }
-        guard let order = FilterParser.orders[next.text], order != .equal else {
+    private mutating func parseTimeTest() throws(ContactError) -> Filter.Test {
+        guard next.kind == .symbol, !next.isKeyword(")") else { return .exists }
+        guard let order = FilterParser.comparisonOperators[next.text], order != .equal else {
             throw next.error(expected: "within, <, <=, > or >=")
         }
         position += 1
@@ -127,13 +128,13 @@ struct FilterParser {
         return .time(order, isEndOfDay ? time + (.days(1) - .milliseconds(1)) : time)
     }
 
-    private mutating func comparison(_ order: Filter.Order) throws(ContactError) -> Filter.Test {
+    private mutating func parseComparison(_ order: Filter.ComparisonOperator) throws(ContactError) -> Filter.Test {
         // A quoted number is rejected, because as text "9" would be greater than "10".
         if next.kind == .text, order != .equal, Double(decimal: next.text.utf8) != nil {
             throw next.error(expected: "the number without quotes")
         }
         if next.kind == .text, let time = WallTime(date: Array(next.text.utf8)) {
-            let date = try text()
+            let date = try parseQuotedText()
             return date.count == 10 ? .day(order, date) : .time(order, time)
         }
         let numbers = next.text.utf8.split(whereSeparator: "./-".utf8.contains)
@@ -142,7 +143,7 @@ struct FilterParser {
         {
             throw next.error(expected: "a date such as \"2026-12-01\"")
         }
-        guard next.kind == .word else { return .text(order, try text()) }
+        guard next.kind == .word else { return .text(order, try parseQuotedText()) }
         let word = next.text.lowercased()
         guard Double(decimal: word.utf8) != nil || word == "true" || word == "false" else {
             throw next.error(expected: "a number, true, false or text in quotes")
@@ -151,13 +152,13 @@ struct FilterParser {
         return Double(decimal: word.utf8).map { .number(order, $0) } ?? .text(order, Array(word.utf8))
     }
 
-    private mutating func text() throws(ContactError) -> [UInt8] {
+    private mutating func parseQuotedText() throws(ContactError) -> [UInt8] {
         guard next.kind == .text else { throw next.error(expected: "text in quotes") }
         defer { position += 1 }
         return Array(next.text.lowercased().utf8)
     }
 
-    private mutating func duration() throws(ContactError) -> Duration {
+    private mutating func parseDuration() throws(ContactError) -> Duration {
         // Minutes are rejected: `6m` means six minutes elsewhere in Baton, but here a user would mean six months.
         guard next.kind == .word, !next.text.lowercased().hasSuffix("m"), let duration = Duration(text: next.text)
         else {

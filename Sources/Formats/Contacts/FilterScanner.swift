@@ -7,7 +7,7 @@ struct FilterToken {
     var column: Int
 
     /// Whether the token is this keyword or symbol, ignoring case.
-    func spells(_ keyword: String) -> Bool { (kind == .word || kind == .symbol) && text.lowercased() == keyword }
+    func isKeyword(_ keyword: String) -> Bool { (kind == .word || kind == .symbol) && text.lowercased() == keyword }
 
     func error(expected: String) -> ContactError {
         ContactError("column \(column): expected \(expected), got \(kind == .end ? "the end" : text)")
@@ -27,7 +27,7 @@ struct FilterToken {
             switch first {
             case _ where first.properties.isWhitespace: index += 1
             case "\"", "'", "`":
-                let text = try quoted(scalars, &index)
+                let text = try scanQuotedText(scalars, &index)
                 tokens.append(FilterToken(kind: first == "`" ? .quotedName : .text, text: text, column: column))
             case "(", ")", ",":
                 index += 1
@@ -35,8 +35,8 @@ struct FilterToken {
             case "=", "!", "<", ">":
                 let symbol = take { "=!<>".unicodeScalars.contains($0) }
                 tokens.append(FilterToken(kind: .symbol, text: symbol, column: column))
-            case _ where first.isInName || first == "-":
-                let word = take { $0.isInName || $0 == "-" || $0 == "." }
+            case _ where first.isNameCharacter || first == "-":
+                let word = take { $0.isNameCharacter || $0 == "-" || $0 == "." }
                 tokens.append(FilterToken(kind: .word, text: word, column: column))
             default:
                 let remedy =
@@ -52,7 +52,7 @@ struct FilterToken {
     }
 
     /// Reads quoted text, in which a backslash makes the next character literal.
-    private static func quoted(_ scalars: [Unicode.Scalar], _ index: inout Int) throws(ContactError) -> String {
+    private static func scanQuotedText(_ scalars: [Unicode.Scalar], _ index: inout Int) throws(ContactError) -> String {
         let start = index
         var text = String.UnicodeScalarView()
         index += 1

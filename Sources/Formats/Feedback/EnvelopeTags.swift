@@ -23,7 +23,7 @@ package struct EnvelopeTags: Sendable {
         }
     }
 
-    package enum Reading: Hashable, Sendable {
+    package enum TagVerification: Hashable, Sendable {
         case valid(Tag)
         /// The tag is authentic, but older than `lifetime`.
         case tooOld
@@ -34,14 +34,14 @@ package struct EnvelopeTags: Sendable {
     package static let length = 48
     /// How long a tag is valid after the message was accepted. The message may be queued for days, here and at the upstream.
     package static let lifetime = Duration.days(14)
-    private static let severalRecipients: UInt16 = .max
+    private static let multipleRecipientsIndex: UInt16 = .max
     private static let payloadLength = 18
 
     private struct Template: Sendable {
         let upstream: String
-        let before: [UInt8]
+        let addressPrefix: [UInt8]
         /// The part of the address after the tag, including the domain.
-        let after: [UInt8]
+        let addressSuffix: [UInt8]
     }
 
     private let templates: [Template]
@@ -55,14 +55,14 @@ package struct EnvelopeTags: Sendable {
     package init(secrets: [[UInt8]], senders: [(upstream: String, sender: String)]) {
         keys = secrets.compactMap { derivedKey($0, salt: "baton envelope tag", info: "") }
         templates = senders.compactMap { upstream, sender in
-            EnvelopeTags.halves(of: sender).map {
-                Template(upstream: upstream, before: Array($0.before.utf8), after: Array($0.after.utf8))
+            EnvelopeTags.prefixAndSuffix(of: sender).map {
+                Template(upstream: upstream, addressPrefix: Array($0.before.utf8), addressSuffix: Array($0.after.utf8))
             }
         }
     }
 
     /// The text before and after `{id}`; nil unless `{id}` appears exactly once, in the local part.
-    package static func halves(of sender: String) -> (before: String, after: String)? {
+    package static func prefixAndSuffix(of sender: String) -> (before: String, after: String)? {
         let parts = sender.split(bytes: "{id}", omittingEmptySubsequences: false)
         guard parts.count == 2, !parts[0].contains(bytes: "@"), parts[1].contains(bytes: "@") else { return nil }
         return (parts[0], parts[1])
@@ -83,14 +83,14 @@ package struct EnvelopeTags: Sendable {
         for shift in stride(from: 56, through: 0, by: -8) {
             content.append(UInt8(truncatingIfNeeded: message.ulid.low >> UInt64(shift)))
         }
-        let index = recipient.flatMap { UInt16(exactly: $0) } ?? EnvelopeTags.severalRecipients
+        let index = recipient.flatMap { UInt16(exactly: $0) } ?? EnvelopeTags.multipleRecipientsIndex
         content.append(UInt8(index >> 8))
         content.append(UInt8(index & 0xff))
-        let code = code(key, content, upstream)
-        return Address(parsed: template.before + Base32.encode(content + code) + template.after)
+        let code = truncatedHMAC(key, content, upstream)
+        return Address(parsed: template.addressPrefix + Base32.encode(content + code) + template.addressSuffix)
     }
 
-    private func code(_ key: [UInt8], _ content: [UInt8], _ upstream: String) -> [UInt8] {
+    private func truncatedHMAC(_ key: [UInt8], _ content: [UInt8], _ upstream: String) -> [UInt8] {
         Array(hmacSHA256(key: key, content + Array(upstream.utf8)).prefix(12))
     }
 
@@ -99,7 +99,7 @@ package struct EnvelopeTags: Sendable {
     /// Nil if the address does not have the form of any upstream's tagged sender.
     ///
     /// - Parameter formerKeys: Keys that signed earlier, or sign on other nodes.
-    package func read(_ address: Address, formerKeys: [[UInt8]] = [], at now: WallTime) -> Reading? {
+    package func read(_ address: Address, formerKeys: [[UInt8]] = [], at now: WallTime) -> TagVerification? {
         var matchesTemplate = false
         for template in templates {
             guard let bytes = tag(in: address.bytes, template) else { continue }
@@ -107,23 +107,23 @@ package struct EnvelopeTags: Sendable {
             let content = Array(bytes.prefix(EnvelopeTags.payloadLength))
             let given = Array(bytes.dropFirst(EnvelopeTags.payloadLength))
             for key in keys + formerKeys {
-                guard constantTimeEqual(code(key, content, template.upstream), given) else { continue }
-                return reading(content, template.upstream, now)
+                guard constantTimeEqual(truncatedHMAC(key, content, template.upstream), given) else { continue }
+                return decodePayload(content, template.upstream, now)
             }
         }
         return matchesTemplate ? .forged : nil
     }
 
     private func tag(in address: [UInt8], _ template: Template) -> [UInt8]? {
-        let (before, after) = (template.before, template.after)
+        let (before, after) = (template.addressPrefix, template.addressSuffix)
         guard address.count == before.count + EnvelopeTags.length + after.count,
-            isEqual(address[..<before.count], before[...]),
-            isEqual(address[(address.count - after.count)...], after[...])
+            isEqualIgnoringCase(address[..<before.count], before[...]),
+            isEqualIgnoringCase(address[(address.count - after.count)...], after[...])
         else { return nil }
         return Base32.decode(address[before.count..<before.count + EnvelopeTags.length])
     }
 
-    private func reading(_ content: [UInt8], _ upstream: String, _ now: WallTime) -> Reading {
+    private func decodePayload(_ content: [UInt8], _ upstream: String, _ now: WallTime) -> TagVerification {
         let high = content[0..<8].reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         let low = content[8..<16].reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         let index = UInt16(content[16]) << 8 | UInt16(content[17])
@@ -131,13 +131,13 @@ package struct EnvelopeTags: Sendable {
         guard now - id.time <= EnvelopeTags.lifetime else { return .tooOld }
         return .valid(
             Tag(
-                message: MessageID(id), recipient: index == EnvelopeTags.severalRecipients ? nil : Int(index),
+                message: MessageID(id), recipient: index == EnvelopeTags.multipleRecipientsIndex ? nil : Int(index),
                 upstream: upstream)
         )
     }
 
     /// Ignores the case of letters, because mail systems along the way may change it.
-    private func isEqual(_ a: ArraySlice<UInt8>, _ b: ArraySlice<UInt8>) -> Bool {
+    private func isEqualIgnoringCase(_ a: ArraySlice<UInt8>, _ b: ArraySlice<UInt8>) -> Bool {
         a.elementsEqual(b) { lower($0) == lower($1) }
     }
 }

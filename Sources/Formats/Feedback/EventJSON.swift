@@ -10,7 +10,7 @@ extension JSON {
     /// Nil if the bytes are not JSON, or exceed the limits.
     init?(parsing bytes: [UInt8], maximumValues: Int = 200_000) {
         let size = JSONSize(of: bytes)
-        guard size.values <= maximumValues, size.depth <= JSON.maximumDepth,
+        guard size.valueCount <= maximumValues, size.depth <= JSON.maximumDepth,
             let decoded = try? JSONDecoder().decode(Decoded.self, from: Data(bytes))
         else { return nil }
         self = decoded.value

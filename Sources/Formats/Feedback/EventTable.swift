@@ -25,15 +25,15 @@ package struct EventTable: Sendable {
     }
 
     /// Gives each report the kind and cause of its type. Empty subtypes are left out.
-    func read(_ reports: [(type: [String], event: ReportedEvent)]) -> EventsReading {
-        guard reports.count <= EventsReading.maximumEvents else { return .malformed("too many events") }
+    func read(_ reports: [(type: [String], event: ReportedEvent)]) -> EventsParseResult {
+        guard reports.count <= EventsParseResult.maximumEvents else { return .malformed("too many events") }
         var (events, unknown) = ([ReportedEvent](), [String]())
         for (type, event) in reports {
             let path = type.filter { !$0.isEmpty }.map { $0.truncated(toBytes: 64) }
             let name = path.joined(separator: "/")
-            let known = meanings[name + event.qualifier] ?? meanings[name]
+            let known = meanings[name + event.replySuffix] ?? meanings[name]
             if known == nil { unknown.append(name) }
-            if let event = event.meaning(known ?? fallback(for: path)) { events.append(event) }
+            if let event = event.applying(known ?? fallback(for: path)) { events.append(event) }
         }
         return .events(events, others: reports.count - events.count, unknown: unknown)
     }
@@ -43,19 +43,19 @@ package struct EventTable: Sendable {
     }
 
     /// The names of several subtypes of one type.
-    static func names(_ type: String, _ subtypes: String...) -> [String] { subtypes.map { "\(type)/\($0)" } }
+    static func subtypeNames(_ type: String, _ subtypes: String...) -> [String] { subtypes.map { "\(type)/\($0)" } }
 }
 
 extension ReportedEvent {
     /// An event whose kind an `EventTable` has yet to set.
     init(recipient: String) { self.init(.deferred, recipient: recipient) }
 
-    fileprivate var qualifier: String {
+    fileprivate var replySuffix: String {
         guard let code else { return enhanced == nil ? " (no reply)" : "" }
         return code >= 500 ? " (5xx)" : ""
     }
 
-    fileprivate func meaning(_ meaning: EventTable.Meaning) -> ReportedEvent? {
+    fileprivate func applying(_ meaning: EventTable.Meaning) -> ReportedEvent? {
         var event = self
         switch meaning {
         case .delivered: event.kind = .delivered

@@ -8,10 +8,10 @@ package struct FeedbackRecord: Hashable, Sendable {
     /// The recipient's address, as the message's envelope has it.
     package var recipient: [UInt8]
     package var upstream: String
-    /// When the event happened, according to the report. It is clamped between the message's acceptance and `heard`,
+    /// When the event happened, according to the report. It is clamped between the message's acceptance and `receivedAt`,
     /// the time at which the report arrived.
     package var at: WallTime
-    package var heard: WallTime
+    package var receivedAt: WallTime
     package var code: Int?
     package var enhanced: EnhancedCode?
     package var text: [UInt8]
@@ -28,14 +28,15 @@ package struct FeedbackRecord: Hashable, Sendable {
     package static let unknownRecipient = Array("unknown-recipient".utf8)
 
     package init(
-        message: MessageID, recipient: [UInt8], upstream: String, event: ReportedEvent, heard: WallTime, source: String
+        message: MessageID, recipient: [UInt8], upstream: String, event: ReportedEvent, receivedAt: WallTime,
+        source: String
     ) {
         self.message = message
         kind = event.kind
         self.recipient = event.isUnattributed ? Self.unknownRecipient : recipient
         self.upstream = upstream
-        at = min(heard, max(event.at ?? heard, message.ulid.time))
-        self.heard = heard
+        at = min(receivedAt, max(event.at ?? receivedAt, message.ulid.time))
+        self.receivedAt = receivedAt
         code = event.code
         enhanced = event.enhanced
         text = Array(event.text.utf8)
@@ -48,7 +49,7 @@ package struct FeedbackRecord: Hashable, Sendable {
     // MARK: Decoding the feedback files that earlier releases wrote
 
     private enum Tag: UInt64 {
-        case message = 1, kind, recipient, upstream, at, heard, code, enhanced, text, remoteHost, eventID, source
+        case message = 1, kind, recipient, upstream, at, receivedAt, code, enhanced, text, remoteHost, eventID, source
     }
 
     package init(decoding bytes: [UInt8]) throws(MalformedBytes) {
@@ -56,10 +57,10 @@ package struct FeedbackRecord: Hashable, Sendable {
         message = MessageID(.zero)
         kind = .delivered
         (recipient, upstream, text, remoteHost, eventID, source) = ([], "", [], "", "", "")
-        (at, heard) = (WallTime(milliseconds: 0), WallTime(milliseconds: 0))
+        (at, receivedAt) = (WallTime(milliseconds: 0), WallTime(milliseconds: 0))
         var hasMessage = false
         while !reader.isAtEnd {
-            let tag = try reader.readVariable()
+            let tag = try reader.readVarint()
             let value = try reader.readBytes()
             var inner = ByteReader(value)
             switch Tag(rawValue: tag) {
@@ -74,7 +75,7 @@ package struct FeedbackRecord: Hashable, Sendable {
             case .recipient: recipient = value
             case .upstream: upstream = String(decoding: value, as: UTF8.self)
             case .at: at = WallTime(milliseconds: Int64(bitPattern: try inner.read(UInt64.self)))
-            case .heard: heard = WallTime(milliseconds: Int64(bitPattern: try inner.read(UInt64.self)))
+            case .receivedAt: receivedAt = WallTime(milliseconds: Int64(bitPattern: try inner.read(UInt64.self)))
             case .code: code = Int(truncatingIfNeeded: try inner.read(UInt64.self) & 0xfff)
             case .enhanced: enhanced = EnhancedCode(leading: value)
             case .text: text = value

@@ -5,15 +5,15 @@ internal import SMTP
 package enum MailgunEvents {
     /// The maximum age of a signature, which limits replay attacks. Mailgun itself retries for eight hours.
     static let maximumAge = Duration.hours(24)
-    private static let key = "baton-id"
+    private static let messageIDKey = "baton-id"
 
     /// A header field with Baton's message id, which Mailgun returns in its events. An `X-Mailgun-Variables` field that the
     /// application added still applies too (documentation.mailgun.com, 'Attaching Metadata to Messages').
     package static func field(naming message: MessageID) -> String {
-        "X-Mailgun-Variables: {\"\(key)\": \"\(message)\"}\r\n"
+        "X-Mailgun-Variables: {\"\(messageIDKey)\": \"\(message)\"}\r\n"
     }
 
-    package static func read(_ request: EventRequest, secret: [UInt8], at now: WallTime) -> EventsReading {
+    package static func read(_ request: EventRequest, secret: [UInt8], at now: WallTime) -> EventsParseResult {
         guard let json = JSON(parsing: request.body, maximumValues: JSON.maximumUnverifiedValues),
             let signature = json["signature"]
         else {
@@ -45,7 +45,7 @@ package enum MailgunEvents {
         }
         report.remoteHost = status?["mx-host"].string ?? ""
         report.messageID = ReportedEvent.bracketed(event["message"]?["headers"]?["message-id"].string ?? "")
-        report.sentID = ULID(text: event["user-variables"]?[key].string ?? "").map(MessageID.init)
+        report.batonMessageID = ULID(text: event["user-variables"]?[messageIDKey].string ?? "").map(MessageID.init)
         report.eventID = event["id"].string
         report.at = WallTime(seconds: event["timestamp"]?.double)
         let type = event["event"].string

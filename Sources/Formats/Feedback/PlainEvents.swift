@@ -10,8 +10,8 @@ internal import SMTP
 package enum PlainEvents {
     package static func read(
         _ request: EventRequest, secret: [UInt8], tags: EnvelopeTags?, at now: WallTime
-    ) -> EventsReading {
-        guard SharedSecret.isGiven(secret, by: request) else {
+    ) -> EventsParseResult {
+        guard SharedSecret.isPresented(secret, by: request) else {
             return .forged("expected Authorization: Bearer with the secret from secretFile")
         }
         let items: [JSON]
@@ -20,7 +20,7 @@ package enum PlainEvents {
         case .members(let members)?: items = [.members(members)]
         default: return .malformed("expected a list of events such as [{\"event\": \"bounced\", …}]")
         }
-        guard items.count <= EventsReading.maximumEvents else { return .malformed("too many events") }
+        guard items.count <= EventsParseResult.maximumEvents else { return .malformed("too many events") }
         var found: [ReportedEvent] = []
         for (index, item) in items.enumerated() {
             guard let kind = FeedbackKind(rawValue: item["event"].string) else {

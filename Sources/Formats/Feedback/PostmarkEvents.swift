@@ -3,14 +3,14 @@ internal import SMTP
 
 /// Reads Postmark's webhooks. A request has one event and no signature, so a shared secret authenticates it.
 package enum PostmarkEvents {
-    private static let key = "baton-id"
+    private static let messageIDKey = "baton-id"
 
     /// A header field with Baton's message id, which Postmark removes from the message and returns in its events. It is
     /// needed because Postmark's own id appears in no SMTP reply (postmarkapp.com, 'Custom metadata FAQ').
-    package static func field(naming message: MessageID) -> String { "X-PM-Metadata-\(key): \(message)\r\n" }
+    package static func field(naming message: MessageID) -> String { "X-PM-Metadata-\(messageIDKey): \(message)\r\n" }
 
-    package static func read(_ request: EventRequest, secret: [UInt8]) -> EventsReading {
-        guard SharedSecret.isGiven(secret, by: request) else {
+    package static func read(_ request: EventRequest, secret: [UInt8]) -> EventsParseResult {
+        guard SharedSecret.isPresented(secret, by: request) else {
             return .forged("expected the secret from secretFile, as user:password in the webhook URL or in a header")
         }
         guard let event = JSON(parsing: request.body) else { return .malformed("expected JSON") }
@@ -20,7 +20,7 @@ package enum PostmarkEvents {
         let details = event["Details"].string
         report.set(reply: details.isEmpty ? event["Description"].string : details)
         report.remoteID = event["MessageID"].string
-        report.sentID = ULID(text: event["Metadata"]?[key].string ?? "").map(MessageID.init)
+        report.batonMessageID = ULID(text: event["Metadata"]?[messageIDKey].string ?? "").map(MessageID.init)
         report.eventID = event["ID"].string
         report.at =
             ["DeliveredAt", "BouncedAt", "ChangedAt"].lazy.compactMap { WallTime(timestamp: event[$0].string) }.first
@@ -46,7 +46,7 @@ package enum PostmarkEvents {
 enum SharedSecret {
     /// Accepts the secret as `Authorization: Bearer SECRET`, as the `user:password` of `Authorization: Basic`, or as
     /// `X-Feedback-Secret`.
-    static func isGiven(_ secret: [UInt8], by request: EventRequest) -> Bool {
+    static func isPresented(_ secret: [UInt8], by request: EventRequest) -> Bool {
         guard !secret.isEmpty else { return false }
         if let given = request.header("x-feedback-secret"), constantTimeEqual(Array(given.utf8), secret) { return true }
         let words = (request.header("authorization") ?? "").split(separator: " ", maxSplits: 1)

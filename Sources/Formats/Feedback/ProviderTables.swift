@@ -10,18 +10,21 @@ extension EventTable {
             (
                 .deferred(.soft),
                 ["DeliveryDelay"]
-                    + names(
+                    + subtypeNames(
                         "DeliveryDelay", "General", "SpamDetected", "RecipientServerError",
                         "TransientCommunicationFailure", "Undetermined")
             ),
             (
                 .deferred(.unspecified),
-                names("DeliveryDelay", "InternalFailure", "BYOIPHostNameLookupUnavailable", "SendingDeferral")
+                subtypeNames("DeliveryDelay", "InternalFailure", "BYOIPHostNameLookupUnavailable", "SendingDeferral")
             ),
         ] + sesBounces("Bounce") + [
             (.bounced(.message), ["Reject", "Rendering Failure"]),
-            (.bounced(.earlierComplaint), names("Complaint", "OnAccountSuppressionList", "OnTenantSuppressionList")),
-            (.complained, ["Complaint"] + names("Complaint", "abuse", "fraud", "virus", "other")),
+            (
+                .bounced(.earlierComplaint),
+                subtypeNames("Complaint", "OnAccountSuppressionList", "OnTenantSuppressionList")
+            ),
+            (.complained, ["Complaint"] + subtypeNames("Complaint", "abuse", "fraud", "virus", "other")),
             (.unsubscribed, ["Subscription/OptOut"]),
             // A transient bounce without a reply is often an out-of-office notice, so the message arrived.
             (.recorded(.deferred), ["Bounce/Transient/General (no reply)", "DeliveryDelay/*"]),
@@ -35,16 +38,16 @@ extension EventTable {
     private static func sesBounces(_ type: String) -> [Row] {
         let (permanent, transient) = (type + "/Permanent", type + "/Transient")
         return [
-            (.bounced(.address), names(permanent, "General", "NoEmail")),
-            (.bounced(.earlierBounce), names(permanent, "OnAccountSuppressionList", "OnTenantSuppressionList")),
-            (.bounced(.earlierUnsubscribe), names(permanent, "UnsubscribedRecipient")),
-            (.bounced(.provider), names(permanent, "Suppressed")),
+            (.bounced(.address), subtypeNames(permanent, "General", "NoEmail")),
+            (.bounced(.earlierBounce), subtypeNames(permanent, "OnAccountSuppressionList", "OnTenantSuppressionList")),
+            (.bounced(.earlierUnsubscribe), subtypeNames(permanent, "UnsubscribedRecipient")),
+            (.bounced(.provider), subtypeNames(permanent, "Suppressed")),
             // The account asked SES not to send to doubtful addresses, which proves nothing about this one.
-            (.bounced(.unspecified), names(permanent, "EmailValidationSuppressed")),
+            (.bounced(.unspecified), subtypeNames(permanent, "EmailValidationSuppressed")),
             (.bounced(.soft), [transient + "/General", type + "/Undetermined/Undetermined"]),
-            (.bounced(.expiry), names(transient, "CustomTimeoutExceeded")),
-            (.bounced(.mailbox), names(transient, "MailboxFull")),
-            (.bounced(.message), names(transient, "MessageTooLarge", "ContentRejected", "AttachmentRejected")),
+            (.bounced(.expiry), subtypeNames(transient, "CustomTimeoutExceeded")),
+            (.bounced(.mailbox), subtypeNames(transient, "MailboxFull")),
+            (.bounced(.message), subtypeNames(transient, "MessageTooLarge", "ContentRejected", "AttachmentRejected")),
             (.recorded(.bounced), [type + "/*"]),
         ]
     }
@@ -52,7 +55,7 @@ extension EventTable {
     package static let sendGrid = EventTable([
         (.delivered, ["delivered"]),
         (.deferred(.soft), ["deferred"]),
-        (.deferred(.block), names("deferred", SendGridEvents.throttling)),
+        (.deferred(.block), subtypeNames("deferred", SendGridEvents.throttlingReason)),
         (.bounced(.address), ["bounce/bounce"]),
         (.bounced(.reply), ["bounce"]),
         // SendGrid calls every rejection a block that does not concern the address, including a full mailbox.
@@ -63,7 +66,7 @@ extension EventTable {
         (.bounced(.earlierUnsubscribe), ["dropped/Unsubscribed Address"]),
         // This includes valid addresses that SendGrid cannot handle.
         (.bounced(.unspecified), ["dropped/Invalid"]),
-        (.bounced(.message), names("dropped", "Spam Content", "Invalid SMTPAPI header")),
+        (.bounced(.message), subtypeNames("dropped", "Spam Content", "Invalid SMTPAPI header")),
         (.bounced(.account), ["dropped/Recipient List over Package Quota"]),
         (.complained, ["spamreport"]),
         (.unsubscribed, ["unsubscribe", "group_unsubscribe"]),
@@ -73,12 +76,12 @@ extension EventTable {
 
     package static let mailgun = EventTable([
         (.delivered, ["delivered"]),
-        (.deferred(.soft), ["failed/temporary"] + names("failed/temporary", "generic", "greylisted", "bounce")),
-        (.deferred(.block), names("failed/temporary", "espblock", "blacklisted")),
+        (.deferred(.soft), ["failed/temporary"] + subtypeNames("failed/temporary", "generic", "greylisted", "bounce")),
+        (.deferred(.block), subtypeNames("failed/temporary", "espblock", "blacklisted")),
         (.bounced(.address), ["failed/permanent/bounce"]),
-        (.bounced(.reply), ["failed/permanent"] + names("failed/permanent", "generic", "hardfail")),
-        (.bounced(.block), names("failed/permanent", "espblock", "blacklisted")),
-        (.bounced(.expiry), names("failed/permanent", "old", "greylisted")),
+        (.bounced(.reply), ["failed/permanent"] + subtypeNames("failed/permanent", "generic", "hardfail")),
+        (.bounced(.block), subtypeNames("failed/permanent", "espblock", "blacklisted")),
+        (.bounced(.expiry), subtypeNames("failed/permanent", "old", "greylisted")),
         (.bounced(.earlierBounce), ["failed/permanent/suppress-bounce"]),
         (.bounced(.earlierComplaint), ["failed/permanent/suppress-complaint"]),
         (.bounced(.earlierUnsubscribe), ["failed/permanent/suppress-unsubscribe"]),
@@ -100,25 +103,25 @@ extension EventTable {
         (.delivered, ["Delivery"]),
         (.deferred(.soft), ["Bounce/Transient"]),
         (.deferred(.mailbox), ["Bounce/DnsError"]),
-        (.bounced(.address), names("Bounce", "HardBounce", "BadEmailAddress")),
-        (.bounced(.soft), names("Bounce", "SoftBounce", "SpamNotification", "Unknown", "Transient (5xx)")),
+        (.bounced(.address), subtypeNames("Bounce", "HardBounce", "BadEmailAddress")),
+        (.bounced(.soft), subtypeNames("Bounce", "SoftBounce", "SpamNotification", "Unknown", "Transient (5xx)")),
         (.bounced(.mailbox), ["Bounce/DnsError (5xx)"]),
         (.bounced(.block), ["Bounce/Blocked"]),
-        (.bounced(.message), names("Bounce", "VirusNotification", "TemplateRenderingFailed")),
-        (.bounced(.sender), ["Bounce/DMARCPolicy"] + names("Bounce/SMTPApiError", "400", "401")),
-        (.bounced(.account), names("Bounce/SMTPApiError", "405", "412", "413")),
+        (.bounced(.message), subtypeNames("Bounce", "VirusNotification", "TemplateRenderingFailed")),
+        (.bounced(.sender), ["Bounce/DMARCPolicy"] + subtypeNames("Bounce/SMTPApiError", "400", "401")),
+        (.bounced(.account), subtypeNames("Bounce/SMTPApiError", "405", "412", "413")),
         (.bounced(.earlierUnsubscribe), ["Bounce/ManuallyDeactivated"]),
         // Error 406 does not say whether the recipient bounced, complained or unsubscribed.
-        (.bounced(.unspecified), names("Bounce", "Unconfirmed", "SMTPApiError", "SMTPApiError/406")),
+        (.bounced(.unspecified), subtypeNames("Bounce", "Unconfirmed", "SMTPApiError", "SMTPApiError/406")),
         (.complained, ["SpamComplaint", "Bounce/SpamComplaint"]),
         (.unsubscribed, ["SubscriptionChange/ManualSuppression", "Bounce/Unsubscribe"]),
         (.recorded(.bounced), ["Bounce/*"]),
         // A `Bounce` or `SpamComplaint` accompanies these two.
-        (.ignored, names("SubscriptionChange", "HardBounce", "SpamComplaint")),
+        (.ignored, subtypeNames("SubscriptionChange", "HardBounce", "SpamComplaint")),
         (
             .ignored,
             ["Open", "Click", "SubscriptionChange"]
-                + names(
+                + subtypeNames(
                     "Bounce", "AutoResponder", "AddressChange", "Subscribe", "ChallengeVerification", "OpenRelayTest",
                     "InboundError")
         ),

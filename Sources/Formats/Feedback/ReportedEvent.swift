@@ -18,7 +18,7 @@ package struct ReportedEvent: Hashable, Sendable {
     /// The message's Message-ID with its angle brackets; empty if the event has none.
     package var messageID = "" { didSet { messageID = messageID.truncated(toBytes: ReportedEvent.textLimit) } }
     /// Baton's id for the message, which was sent in a header field; nil if the event does not return it.
-    package var sentID: MessageID?
+    package var batonMessageID: MessageID?
     /// The decoded tag from the envelope sender (VERP); nil if the event has none.
     package var tag: EnvelopeTags.Tag?
     /// The upstream's id for the event, which stays the same when the upstream sends the event again; empty if there is none.
@@ -77,7 +77,7 @@ package struct ReportedEvent: Hashable, Sendable {
 }
 
 /// The result of reading an upstream's webhook request.
-package enum EventsReading: Hashable, Sendable {
+package enum EventsParseResult: Hashable, Sendable {
     /// The delivery events, and the number of other events, such as opens and clicks. `unknown` has the types that the
     /// provider's table lacks.
     case events([ReportedEvent], others: Int, unknown: [String] = [])

@@ -4,7 +4,7 @@ internal import SMTP
 /// Reads Resend's webhooks. A request has one event, which Svix signs (docs.svix.com, 'Verifying Webhooks Manually').
 package enum ResendEvents {
     /// How far a signature's time may be from this node's. A replayed event has no effect, so this allows for a wrong clock.
-    private static let tolerance = Duration.hours(24)
+    private static let timestampTolerance = Duration.hours(24)
 
     /// The HMAC key in a signing secret; nil if the text is not one.
     package static func key(in secret: [UInt8]) -> [UInt8]? {
@@ -13,7 +13,7 @@ package enum ResendEvents {
             ? Base64.decode(Array(secret.dropFirst(prefix.count))) : nil
     }
 
-    package static func read(_ request: EventRequest, key: [UInt8], at now: WallTime) -> EventsReading {
+    package static func read(_ request: EventRequest, key: [UInt8], at now: WallTime) -> EventsParseResult {
         guard let id = request.header("svix-id"), let timestamp = request.header("svix-timestamp"),
             let signatures = request.header("svix-signature")
         else { return .forged("no signature") }
@@ -23,7 +23,8 @@ package enum ResendEvents {
         guard signatures.utf8.split(separator: 0x20).contains(where: { constantTimeEqual(Array($0), expected) }) else {
             return .forged("the signature does not match the key in secretFile")
         }
-        guard let signedAt = WallTime(seconds: Double(timestamp)), max(now - signedAt, signedAt - now) <= tolerance
+        guard let signedAt = WallTime(seconds: Double(timestamp)),
+            max(now - signedAt, signedAt - now) <= timestampTolerance
         else {
             return .forged("the signature's timestamp \(timestamp) is too old or in the future")
         }
@@ -32,10 +33,10 @@ package enum ResendEvents {
         }
         var report = report(data)
         (report.eventID, report.at) = (id, WallTime(timestamp: event["created_at"].string))
-        return EventTable.resend.read([(path(of: event["type"].string, data), report)])
+        return EventTable.resend.read([(typePath(of: event["type"].string, data), report)])
     }
 
-    private static func path(of type: String, _ data: JSON) -> [String] {
+    private static func typePath(of type: String, _ data: JSON) -> [String] {
         switch type {
         case "email.bounced":
             // The documentation uses both words.

@@ -4,7 +4,7 @@ internal import SMTP
 /// Reads Amazon SES's published events (`eventType`) and its similar feedback notifications (`notificationType`).
 package enum SESEvents {
     /// Reads the events of a notification. The caller must have verified its signature.
-    package static func read(_ message: SNSMessage) -> EventsReading {
+    package static func read(_ message: SNSMessage) -> EventsParseResult {
         // SES sends this test notification once to each new topic.
         if message.message.hasPrefix("Successfully validated SNS topic") { return .events([], others: 1) }
         guard let event = JSON(parsing: Array(message.message.utf8)) else {

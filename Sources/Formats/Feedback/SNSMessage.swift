@@ -21,7 +21,7 @@ package struct SNSMessage: Sendable {
     let message: String
     private let version: String
     private let signature: [UInt8]
-    private let signed: [UInt8]
+    private let signedBytes: [UInt8]
 
     /// Nil if the body is not an SNS message.
     package init?(_ body: [UInt8]) {
@@ -47,14 +47,14 @@ package struct SNSMessage: Sendable {
             guard case .text(let value)? = json[field] else { continue }
             signed += "\(field)\n\(value)\n"
         }
-        self.signed = Array(signed.utf8)
+        self.signedBytes = Array(signed.utf8)
         guard !id.isEmpty, !topic.isEmpty else { return nil }
     }
 
     package func isSigned(by key: PublicKey) -> Bool {
         switch version {
-        case "1": key.verifies(signature, of: signed, .sha1)
-        case "2": key.verifies(signature, of: signed, .sha256)
+        case "1": key.verifies(signature, of: signedBytes, .sha1)
+        case "2": key.verifies(signature, of: signedBytes, .sha256)
         default: false
         }
     }

@@ -4,9 +4,9 @@ internal import SMTP
 /// Reads SendGrid's signed event webhook (ECDSA P-256 over the timestamp header and the body).
 package enum SendGridEvents {
     /// One of the fixed reasons that SendGrid gives in brackets when it defers mail by itself.
-    static let throttling = "IPs were throttled by recipient server"
+    static let throttlingReason = "IPs were throttled by recipient server"
 
-    package static func read(_ request: EventRequest, key: PublicKey) -> EventsReading {
+    package static func read(_ request: EventRequest, key: PublicKey) -> EventsParseResult {
         guard let given = request.header("x-twilio-email-event-webhook-signature"),
             let timestamp = request.header("x-twilio-email-event-webhook-timestamp"),
             let signature = Base64.decode(Array(given.utf8)),
@@ -22,18 +22,18 @@ package enum SendGridEvents {
         switch item["event"].string {
         case "bounce": item["type"].string
         case "dropped": item["reason"].string
-        case "deferred" where words(of: item).contains(bytes: throttling): throttling
+        case "deferred" where replyText(of: item).contains(bytes: throttlingReason): throttlingReason
         default: ""
         }
     }
 
-    private static func words(of item: JSON) -> String {
+    private static func replyText(of item: JSON) -> String {
         item["reason"].string.isEmpty ? item["response"].string : item["reason"].string
     }
 
     private static func report(_ item: JSON) -> ReportedEvent {
         var report = ReportedEvent(recipient: item["email"].string)
-        report.set(reply: words(of: item), status: item["status"].string)
+        report.set(reply: replyText(of: item), status: item["status"].string)
         report.at = WallTime(seconds: item["timestamp"]?.double)
         report.eventID = item["sg_event_id"].string
         report.remoteID = remoteID(item["sg_message_id"].string)

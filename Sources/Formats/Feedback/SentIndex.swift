@@ -9,7 +9,7 @@ internal import SMTP
 /// the limit, the oldest are dropped.
 package struct SentIndex: Sendable {
     /// An identifier by which a report may refer to a message.
-    package enum Name: Hashable, Sendable {
+    package enum LookupKey: Hashable, Sendable {
         case remoteID(String, upstream: String)
         case messageID(String, upstream: String)
         case message(MessageID)
@@ -19,14 +19,14 @@ package struct SentIndex: Sendable {
         case transaction(String, upstream: String)
     }
 
-    package struct Sent: Hashable, Sendable {
+    package struct SentDelivery: Hashable, Sendable {
         package var message: MessageID
         /// Nil if the delivery was found in the message history.
         package var journal: JournalID?
         package var recipient: Int
         package var at: WallTime
         /// Whether this node sent the message. Other nodes' deliveries are known from the copies of their journals.
-        package var isOwn: Bool
+        package var isSentByThisNode: Bool
         /// The SMTP user or API key that submitted the message; empty if there is none.
         package var user: String
         /// The address of the submitting client, with or without its port. It is kept only if there is no user.
@@ -34,16 +34,17 @@ package struct SentIndex: Sendable {
         /// Nil if the delivery was found in the message history.
         package var categories: MailCategories?
         /// The recipient as it was submitted, if a report may spell it otherwise or omit it.
-        package var spelling: [UInt8]?
+        package var submittedAddress: [UInt8]?
 
         package init(
-            message: MessageID, journal: JournalID?, recipient: Int, at: WallTime, isOwn: Bool, user: String = ""
+            message: MessageID, journal: JournalID?, recipient: Int, at: WallTime, isSentByThisNode: Bool,
+            user: String = ""
         ) {
             self.message = message
             self.journal = journal
             self.recipient = recipient
             self.at = at
-            self.isOwn = isOwn
+            self.isSentByThisNode = isSentByThisNode
             self.user = user
         }
     }
@@ -51,27 +52,27 @@ package struct SentIndex: Sendable {
     package static let limit = 1_000_000
     package static let lifetime = Duration.days(7)
     /// The most identifiers that one delivery can have.
-    package static let maximumNames = 4
+    package static let maximumKeysPerDelivery = 4
 
     private struct Entry: Sendable {
         var message: ULID
         var journal: ULID
         var milliseconds: Int64
         var recipient: UInt32
-        var isOwn: Bool
+        var isSentByThisNode: Bool
         var hasCategories: Bool
         /// An index into `users`. At 16 bits it fits into the entry's padding.
         var user: UInt16
         var categories: MailCategories
-        var names: (Int, Int, Int, Int)
+        var keyHashes: (Int, Int, Int, Int)
     }
 
     private let limit: Int
     private var entries = Deque<Entry>()
     /// The number of the oldest entry. The entries are numbered consecutively.
-    private var first: UInt32 = 0
+    private var firstEntryNumber: UInt32 = 0
     private var entryNumbers: [Int: UInt32] = [:]
-    private var spellings: [UInt32: [UInt8]] = [:]
+    private var submittedAddresses: [UInt32: [UInt8]] = [:]
     private var users = [""]
     private var userIndices: [String: UInt16] = ["": 0]
 
@@ -79,41 +80,42 @@ package struct SentIndex: Sendable {
 
     package var count: Int { entries.count }
 
-    package mutating func add(_ sent: Sent, to address: some Collection<UInt8>, names: [Name]) {
-        forget(before: sent.at)
+    package mutating func add(_ sent: SentDelivery, to address: some Collection<UInt8>, names: [LookupKey]) {
+        evictOldEntries(before: sent.at)
         let user = sent.user.isEmpty ? index(ofClient: sent.client) : index(ofUser: sent.user)
         var hashes = [0, 0, 0, 0]
-        let number = first &+ UInt32(truncatingIfNeeded: entries.count)
-        for (position, name) in names.prefix(SentIndex.maximumNames).enumerated() {
+        let number = firstEntryNumber &+ UInt32(truncatingIfNeeded: entries.count)
+        for (position, name) in names.prefix(SentIndex.maximumKeysPerDelivery).enumerated() {
             let hash = SentIndex.hash(name, address)
             hashes[position] = hash
             entryNumbers[hash] = number
-            if case .transaction = name { spellings[number] = Array(address) }
+            if case .transaction = name { submittedAddresses[number] = Array(address) }
         }
-        if address.contains(where: { $0 >= 0x80 }) { spellings[number] = Array(address) }
+        if address.contains(where: { $0 >= 0x80 }) { submittedAddresses[number] = Array(address) }
         entries.append(
             Entry(
                 message: sent.message.ulid, journal: sent.journal?.ulid ?? .zero, milliseconds: sent.at.milliseconds,
-                recipient: UInt32(clamping: sent.recipient), isOwn: sent.isOwn, hasCategories: sent.categories != nil,
+                recipient: UInt32(clamping: sent.recipient), isSentByThisNode: sent.isSentByThisNode,
+                hasCategories: sent.categories != nil,
                 user: user, categories: sent.categories ?? MailCategories(),
-                names: (hashes[0], hashes[1], hashes[2], hashes[3])))
+                keyHashes: (hashes[0], hashes[1], hashes[2], hashes[3])))
     }
 
     /// The delivery with this identifier and recipient; nil if it is unknown or has expired.
-    package func find(_ name: Name, to address: some Collection<UInt8>, at now: WallTime) -> Sent? {
+    package func find(_ name: LookupKey, to address: some Collection<UInt8>, at now: WallTime) -> SentDelivery? {
         guard let number = entryNumbers[SentIndex.hash(name, address)] else { return nil }
-        let position = Int(number &- first)
+        let position = Int(number &- firstEntryNumber)
         guard position < entries.count else { return nil }
         let entry = entries[position]
         let at = WallTime(milliseconds: entry.milliseconds)
         guard now - at <= SentIndex.lifetime else { return nil }
-        var sent = Sent(
+        var sent = SentDelivery(
             message: MessageID(entry.message), journal: entry.journal == .zero ? nil : JournalID(entry.journal),
             recipient: Int(entry.recipient),
-            at: at, isOwn: entry.isOwn, user: users[Int(entry.user)])
+            at: at, isSentByThisNode: entry.isSentByThisNode, user: users[Int(entry.user)])
         if let client = sent.user.removing(prefix: "\0") { (sent.user, sent.client) = ("", client) }
         if entry.hasCategories { sent.categories = entry.categories }
-        sent.spelling = spellings[number]
+        sent.submittedAddress = submittedAddresses[number]
         return sent
     }
 
@@ -132,22 +134,22 @@ package struct SentIndex: Sendable {
         return index
     }
 
-    private mutating func forget(before now: WallTime) {
+    private mutating func evictOldEntries(before now: WallTime) {
         while let oldest = entries.first,
             entries.count >= limit || now - WallTime(milliseconds: oldest.milliseconds) > SentIndex.lifetime
         {
             _ = entries.popFirst()
-            for name in [oldest.names.0, oldest.names.1, oldest.names.2, oldest.names.3]
-            where entryNumbers[name] == first {
+            for name in [oldest.keyHashes.0, oldest.keyHashes.1, oldest.keyHashes.2, oldest.keyHashes.3]
+            where entryNumbers[name] == firstEntryNumber {
                 entryNumbers[name] = nil
             }
-            spellings[first] = nil
-            first &+= 1
+            submittedAddresses[firstEntryNumber] = nil
+            firstEntryNumber &+= 1
         }
     }
 
     /// Hashes an identifier with the recipient's address. The address is omitted if the identifier implies it.
-    private static func hash(_ name: Name, _ address: some Collection<UInt8>) -> Int {
+    private static func hash(_ name: LookupKey, _ address: some Collection<UInt8>) -> Int {
         var hasher = Hasher()
         hasher.combine(name)
         switch name {
@@ -165,27 +167,31 @@ package struct SeenEvents: Sendable {
     package static let limit = 1_000_000
 
     private let limit: Int
-    private var heard: Set<Int> = []
-    private var order = Deque<(hash: Int, at: WallTime)>()
+    private var seenHashes: Set<Int> = []
+    private var insertionOrder = Deque<(hash: Int, at: WallTime)>()
 
     package init(limit: Int = SeenEvents.limit) { self.limit = limit }
 
     /// Whether an event with the same id, or with the same message, recipient, upstream and kind, was already recorded.
-    package func knows(_ record: FeedbackRecord) -> Bool {
-        SeenEvents.hashes(record).contains { heard.contains($0) }
+    package func contains(_ record: FeedbackRecord) -> Bool {
+        SeenEvents.hashes(record).contains { seenHashes.contains($0) }
     }
 
     package mutating func add(_ record: FeedbackRecord) {
-        for hash in SeenEvents.hashes(record) where heard.insert(hash).inserted { order.append((hash, record.heard)) }
-        while let oldest = order.first, order.count > limit || record.heard - oldest.at > Self.lifetime {
-            _ = order.popFirst()
-            heard.remove(oldest.hash)
+        for hash in SeenEvents.hashes(record) where seenHashes.insert(hash).inserted {
+            insertionOrder.append((hash, record.receivedAt))
+        }
+        while let oldest = insertionOrder.first,
+            insertionOrder.count > limit || record.receivedAt - oldest.at > Self.lifetime
+        {
+            _ = insertionOrder.popFirst()
+            seenHashes.remove(oldest.hash)
         }
     }
 
     /// Forgets an event whose record could not be written, so that a retry is not taken for a duplicate.
     package mutating func remove(_ record: FeedbackRecord) {
-        for hash in SeenEvents.hashes(record) { heard.remove(hash) }
+        for hash in SeenEvents.hashes(record) { seenHashes.remove(hash) }
     }
 
     private static func hashes(_ record: FeedbackRecord) -> [Int] {

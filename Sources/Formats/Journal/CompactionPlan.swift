@@ -13,7 +13,7 @@ package struct CompactionPlan: Sendable {
     /// The ranges to drop, in file order, including the gaps that the replica already has.
     package private(set) var gaps: [Gap] = []
 
-    private struct Place {
+    private struct PlannedFrame {
         var range: Range<UInt64>
         var epoch: UInt64
         var isKept: Bool
@@ -27,8 +27,8 @@ package struct CompactionPlan: Sendable {
         _ journal: JournalID, checkpoint: Range<UInt64>, read: (_ offset: UInt64, _ count: Int) throws -> [UInt8],
         visit: (ScannedFrame, _ isRetained: Bool) throws -> Void = { _, _ in }
     ) throws {
-        var retained = try CompactionPlan.retained(by: checkpoint, of: journal, read: read)
-        var places: [Place] = []
+        var retained = try CompactionPlan.messagesRetained(by: checkpoint, of: journal, read: read)
+        var places: [PlannedFrame] = []
         // Each `body` frame's index in `places`, by content offset, so that the later `accept` frame can mark it as kept.
         var bodies: [UInt64: Int] = [:]
         var lastAnswered: Int?
@@ -56,7 +56,7 @@ package struct CompactionPlan: Sendable {
                 .position, .uncertain:
                 break
             }
-            places.append(Place(range: frame.offset..<frame.end, epoch: frame.header.epoch, isKept: isKept))
+            places.append(PlannedFrame(range: frame.offset..<frame.end, epoch: frame.header.epoch, isKept: isKept))
             try visit(frame, !messages.isEmpty && messages.allSatisfy(retained.contains))
         }
         guard scan.end == checkpoint.upperBound else {
@@ -66,7 +66,7 @@ package struct CompactionPlan: Sendable {
         for place in places where !place.isKept { drop(place) }
     }
 
-    private static func retained(
+    private static func messagesRetained(
         by checkpoint: Range<UInt64>, of journal: JournalID, read: (UInt64, Int) throws -> [UInt8]
     ) throws -> Set<MessageID> {
         var retained: Set<MessageID>?
@@ -81,7 +81,7 @@ package struct CompactionPlan: Sendable {
         return retained
     }
 
-    private mutating func drop(_ place: Place) {
+    private mutating func drop(_ place: PlannedFrame) {
         if let last = gaps.last, last.range.upperBound == place.range.lowerBound, last.epoch == place.epoch,
             place.range.upperBound - last.range.lowerBound <= Gap.maximumLength
         {

@@ -18,7 +18,7 @@ package enum Frame {
     package static func append(
         _ record: Record, epoch: UInt64, journal: JournalID, offset: UInt64, to bytes: inout [UInt8]
     ) throws(EncodingTooLong) {
-        let place = Place(kind: record.kind, epoch: epoch, journal: journal, offset: offset)
+        let place = FrameContext(kind: record.kind, epoch: epoch, journal: journal, offset: offset)
         switch record {
         // Fast paths for the most frequent kinds.
         case .attempt(let attempt): try append(attempt, at: place, to: &bytes)
@@ -32,14 +32,14 @@ package enum Frame {
     package static func append(
         _ attempt: AttemptRecord, epoch: UInt64, journal: JournalID, offset: UInt64, to bytes: inout [UInt8]
     ) throws(EncodingTooLong) {
-        let place = Place(kind: FrameKind.attempt.rawValue, epoch: epoch, journal: journal, offset: offset)
+        let place = FrameContext(kind: FrameKind.attempt.rawValue, epoch: epoch, journal: journal, offset: offset)
         try append(attempt, at: place, to: &bytes)
     }
 
     package static func append(
         _ outcome: OutcomeRecord, epoch: UInt64, journal: JournalID, offset: UInt64, to bytes: inout [UInt8]
     ) throws(EncodingTooLong) {
-        let place = Place(kind: FrameKind.outcome.rawValue, epoch: epoch, journal: journal, offset: offset)
+        let place = FrameContext(kind: FrameKind.outcome.rawValue, epoch: epoch, journal: journal, offset: offset)
         try append(outcome, at: place, to: &bytes)
     }
 
@@ -50,7 +50,7 @@ package enum Frame {
         to bytes: inout [UInt8]
     ) throws(EncodingTooLong) {
         let total = prefix.count + content.count
-        let place = Place(kind: accept.kind.rawValue, epoch: epoch, journal: journal, offset: offset)
+        let place = FrameContext(kind: accept.kind.rawValue, epoch: epoch, journal: journal, offset: offset)
         try append(at: place, bodyLength(of: accept, contentCount: total), to: &bytes) { sink in
             accept.writeHead(to: &sink, contentCount: total)
             prefix.withUnsafeBytes { sink.copy($0) }
@@ -59,37 +59,37 @@ package enum Frame {
     }
 
     private static func append(
-        _ attempt: AttemptRecord, at place: Place, to bytes: inout [UInt8]
+        _ attempt: AttemptRecord, at place: FrameContext, to bytes: inout [UInt8]
     ) throws(EncodingTooLong) {
-        try append(at: place, count { attempt.write(to: &$0) }, to: &bytes) { attempt.write(to: &$0) }
+        try append(at: place, encodedLength { attempt.write(to: &$0) }, to: &bytes) { attempt.write(to: &$0) }
     }
 
     private static func append(
-        _ outcome: OutcomeRecord, at place: Place, to bytes: inout [UInt8]
+        _ outcome: OutcomeRecord, at place: FrameContext, to bytes: inout [UInt8]
     ) throws(EncodingTooLong) {
-        try append(at: place, count { outcome.write(to: &$0) }, to: &bytes) { outcome.write(to: &$0) }
+        try append(at: place, encodedLength { outcome.write(to: &$0) }, to: &bytes) { outcome.write(to: &$0) }
     }
 
     /// The encoded length of the record, without the 32-byte frame header.
-    package static func bodyLength(of record: Record) -> Int { count { record.write(to: &$0) } }
+    package static func bodyLength(of record: Record) -> Int { encodedLength { record.write(to: &$0) } }
 
-    /// The encoded length of an accept with `contentCount` bytes of inline content.
+    /// The encoded length of an accept with `contentByteCount` bytes of inline content.
     package static func bodyLength(of accept: AcceptRecord, contentCount: Int) -> Int {
-        acceptHead(accept, contentCount: contentCount) + contentCount
+        acceptHeadLength(accept, contentCount: contentCount) + contentCount
     }
 
-    private static func acceptHead(_ accept: AcceptRecord, contentCount: Int) -> Int {
-        count { accept.writeHead(to: &$0, contentCount: contentCount) }
+    private static func acceptHeadLength(_ accept: AcceptRecord, contentCount: Int) -> Int {
+        encodedLength { accept.writeHead(to: &$0, contentCount: contentCount) }
     }
 
     @inline(__always)
-    private static func count(_ write: (inout CountingSink) -> Void) -> Int {
+    private static func encodedLength(_ write: (inout CountingSink) -> Void) -> Int {
         var sink = CountingSink()
         write(&sink)
         return sink.count
     }
 
-    private struct Place {
+    private struct FrameContext {
         let kind: UInt8
         let epoch: UInt64
         let journal: JournalID
@@ -98,7 +98,7 @@ package enum Frame {
 
     @inline(__always)
     private static func append(
-        at place: Place, _ bodyLength: Int, limit: Int = FrameHeader.maximumBody, to bytes: inout [UInt8],
+        at place: FrameContext, _ bodyLength: Int, limit: Int = FrameHeader.maximumBody, to bytes: inout [UInt8],
         _ write: (inout CopyingSink) -> Void
     ) throws(EncodingTooLong) {
         guard bodyLength <= limit else { throw EncodingTooLong(length: bodyLength, limit: limit) }
@@ -110,7 +110,7 @@ package enum Frame {
                 var sink = CopyingSink(frame, from: FrameHeader.size)
                 write(&sink)
                 precondition(sink.position == length)
-                FrameHeader.seal(
+                FrameHeader.writeHeader(
                     frame, kind: place.kind, epoch: place.epoch, journal: place.journal, offset: place.offset)
                 initialized = length
             }

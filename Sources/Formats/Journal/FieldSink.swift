@@ -4,10 +4,10 @@ import Primitives
 /// to copy them into a buffer of exactly that size. A frame thus needs one allocation, and its length prefixes are
 /// known in advance and always match.
 protocol FieldSink {
-    mutating func byte(_ value: UInt8)
+    mutating func writeByte(_ value: UInt8)
     mutating func copy(_ bytes: UnsafeRawBufferPointer)
-    mutating func fixed(_ value: UInt64)
-    mutating func variable(_ value: UInt64)
+    mutating func writeFixed64(_ value: UInt64)
+    mutating func writeVarint(_ value: UInt64)
 }
 
 /// Counts the bytes without storing them.
@@ -15,13 +15,13 @@ struct CountingSink: FieldSink {
     private(set) var count = 0
 
     @inline(__always)
-    mutating func byte(_ value: UInt8) { count += 1 }
+    mutating func writeByte(_ value: UInt8) { count += 1 }
     @inline(__always)
     mutating func copy(_ bytes: UnsafeRawBufferPointer) { count += bytes.count }
     @inline(__always)
-    mutating func fixed(_ value: UInt64) { count += 8 }
+    mutating func writeFixed64(_ value: UInt64) { count += 8 }
     @inline(__always)
-    mutating func variable(_ value: UInt64) {
+    mutating func writeVarint(_ value: UInt64) {
         // LEB128 stores 7 bits per byte, and takes at least one byte.
         count += (64 - (value | 1).leadingZeroBitCount + 6) / 7
     }
@@ -38,7 +38,7 @@ struct CopyingSink: FieldSink {
     }
 
     @inline(__always)
-    mutating func byte(_ value: UInt8) {
+    mutating func writeByte(_ value: UInt8) {
         precondition(position < buffer.count)
         buffer[position] = value
         position += 1
@@ -53,89 +53,89 @@ struct CopyingSink: FieldSink {
     }
 
     @inline(__always)
-    mutating func fixed(_ value: UInt64) {
+    mutating func writeFixed64(_ value: UInt64) {
         precondition(buffer.count - position >= 8)
         buffer.storeBytes(of: value.littleEndian, toByteOffset: position, as: UInt64.self)
         position += 8
     }
 
     @inline(__always)
-    mutating func variable(_ value: UInt64) {
+    mutating func writeVarint(_ value: UInt64) {
         var rest = value
         while rest >= 0x80 {
-            byte(UInt8(truncatingIfNeeded: rest) | 0x80)
+            writeByte(UInt8(truncatingIfNeeded: rest) | 0x80)
             rest >>= 7
         }
-        byte(UInt8(truncatingIfNeeded: rest))
+        writeByte(UInt8(truncatingIfNeeded: rest))
     }
 }
 
 extension FieldSink {
     @inline(__always)
-    mutating func id(_ ulid: ULID) {
-        fixed(ulid.high)
-        fixed(ulid.low)
+    mutating func writeID(_ ulid: ULID) {
+        writeFixed64(ulid.high)
+        writeFixed64(ulid.low)
     }
 
     @inline(__always)
-    mutating func time(_ time: WallTime) { fixed(UInt64(bitPattern: time.milliseconds)) }
+    mutating func writeTime(_ time: WallTime) { writeFixed64(UInt64(bitPattern: time.milliseconds)) }
 
     @inline(__always)
-    mutating func string(_ bytes: [UInt8]) {
-        variable(UInt64(bytes.count))
+    mutating func writeString(_ bytes: [UInt8]) {
+        writeVarint(UInt64(bytes.count))
         bytes.withUnsafeBytes { copy($0) }
     }
 
     @inline(__always)
-    mutating func string(_ text: String) {
+    mutating func writeString(_ text: String) {
         let utf8 = text.utf8
-        variable(UInt64(utf8.count))
+        writeVarint(UInt64(utf8.count))
         let copied: Void? = utf8.withContiguousStorageIfAvailable { copy(UnsafeRawBufferPointer($0)) }
-        if copied == nil { for unit in utf8 { byte(unit) } }
+        if copied == nil { for unit in utf8 { writeByte(unit) } }
     }
 
     @inline(__always)
-    mutating func field(_ tag: UInt64, _ bytes: [UInt8]) {
-        variable(tag)
-        string(bytes)
-    }
-
-    /// Writes a tagged field unless it is empty.
-    @inline(__always)
-    mutating func optionalField(_ tag: UInt64, _ bytes: [UInt8]) {
-        if !bytes.isEmpty { field(tag, bytes) }
+    mutating func writeField(_ tag: UInt64, _ bytes: [UInt8]) {
+        writeVarint(tag)
+        writeString(bytes)
     }
 
     /// Writes a tagged field unless it is empty.
     @inline(__always)
-    mutating func optionalField(_ tag: UInt64, _ text: String) {
+    mutating func writeOptionalField(_ tag: UInt64, _ bytes: [UInt8]) {
+        if !bytes.isEmpty { writeField(tag, bytes) }
+    }
+
+    /// Writes a tagged field unless it is empty.
+    @inline(__always)
+    mutating func writeOptionalField(_ tag: UInt64, _ text: String) {
         if !text.isEmpty {
-            variable(tag)
-            string(text)
+            writeVarint(tag)
+            writeString(text)
         }
     }
 
     @inline(__always)
-    mutating func byteField(_ tag: UInt64, _ value: UInt8) {
-        variable(tag)
-        variable(1)
-        byte(value)
+    mutating func writeByteField(_ tag: UInt64, _ value: UInt8) {
+        writeVarint(tag)
+        writeVarint(1)
+        writeByte(value)
     }
 
     /// Writes a boolean as an empty tagged field that is present only if it is true.
     @inline(__always)
-    mutating func flag(_ tag: UInt64, _ isSet: Bool) {
+    mutating func writeFlag(_ tag: UInt64, _ isSet: Bool) {
         if isSet {
-            variable(tag)
-            variable(0)
+            writeVarint(tag)
+            writeVarint(0)
         }
     }
 
-    /// The number of bytes that `variable` writes for this value.
+    /// The number of bytes that `writeVarint` writes for this value.
     @inline(__always)
-    func length(_ value: UInt64) -> UInt64 {
+    func varintLength(_ value: UInt64) -> UInt64 {
         var sink = CountingSink()
-        sink.variable(value)
+        sink.writeVarint(value)
         return UInt64(sink.count)
     }
 }

@@ -81,7 +81,7 @@ package struct FrameHeader: Hashable, Sendable {
     /// Fills in the header at the start of `frame`, which already contains the body.
     ///
     /// - Parameter omitted: For a gap, the length of the dropped bytes after its header.
-    package static func seal(
+    package static func writeHeader(
         _ frame: UnsafeMutableRawBufferPointer, kind: UInt8, epoch: UInt64, journal: JournalID, offset: UInt64,
         omitted: Int = 0
     ) {

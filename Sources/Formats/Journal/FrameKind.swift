@@ -96,7 +96,7 @@ enum AcceptTag {
     static let recipient: UInt64 = 2
     static let eightBit: UInt64 = 3
     static let internationalized: UInt64 = 4
-    static let prefixCount: UInt64 = 5
+    static let prependedLength: UInt64 = 5
     static let size: UInt64 = 6
     static let fingerprint: UInt64 = 7
     static let messageIDField: UInt64 = 8
@@ -104,13 +104,13 @@ enum AcceptTag {
     static let helo: UInt64 = 10
     static let user: UInt64 = 11
     static let tls: UInt64 = 12
-    static let concerns: UInt64 = 13
+    static let originalMessageID: UInt64 = 13
     static let uncertain: UInt64 = 14
     static let headerField: UInt64 = 15
-    static let author: UInt64 = 16
-    static let repeatedContent: UInt64 = 17
+    static let authorHash: UInt64 = 16
+    static let repeatedContentHash: UInt64 = 17
     // ESMTP parameters of the envelope.
-    static let returned: UInt64 = 40
+    static let returnedContent: UInt64 = 40
     static let envelopeID: UInt64 = 41
     static let transportSecurity: UInt64 = 42
     static let priority: UInt64 = 43
@@ -131,7 +131,7 @@ enum ResultTag {
     static let due: UInt64 = 3
     static let held: UInt64 = 4
     static let suppressed: UInt64 = 5
-    static let reportedOn: UInt64 = 6
+    static let dsnDelegated: UInt64 = 6
     static let greylistedSource: UInt64 = 7
     static let kept: UInt64 = 8
 }

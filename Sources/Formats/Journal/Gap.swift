@@ -19,7 +19,7 @@ package struct Gap: Hashable, Sendable {
     package func frame(of journal: JournalID) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: FrameHeader.size)
         bytes.withUnsafeMutableBytes {
-            FrameHeader.seal(
+            FrameHeader.writeHeader(
                 $0, kind: FrameKind.gap.rawValue, epoch: epoch, journal: journal, offset: range.lowerBound,
                 omitted: range.count - FrameHeader.size)
         }

@@ -17,7 +17,7 @@ package struct JournalLayout: Hashable, Sendable {
     /// extents.
     private static let headLength = 16
     /// The table's second copy is aligned to this block size, so that it survives damage to the first copy and can be found.
-    private static let block: UInt64 = 4096
+    private static let blockSize: UInt64 = 4096
 
     package private(set) var extents: [Extent] = []
     /// The offset up to which the file is compacted; 0 if it never was.
@@ -35,7 +35,7 @@ package struct JournalLayout: Hashable, Sendable {
             extents.append(Extent(range: range, position: position))
             position += range.upperBound - range.lowerBound
         }
-        position = (position + JournalLayout.block - 1) / JournalLayout.block * JournalLayout.block
+        position = (position + JournalLayout.blockSize - 1) / JournalLayout.blockSize * JournalLayout.blockSize
         tablePositions = [0, position]
         (self.tail, tailPosition) = (tail, position + tableLength)
     }
@@ -71,7 +71,7 @@ package struct JournalLayout: Hashable, Sendable {
     }
 
     /// The parts of a range that the file stores, in order.
-    package func stored(_ range: Range<UInt64>) -> [Extent] {
+    package func storedExtents(_ range: Range<UInt64>) -> [Extent] {
         let first = extents.partitioningIndex { $0.range.upperBound > range.lowerBound }
         var parts = extents[first...].prefix { $0.range.lowerBound < range.upperBound }.map { extent in
             let part = range.clamped(to: extent.range)
@@ -119,7 +119,7 @@ package struct JournalLayout: Hashable, Sendable {
         of journal: JournalID, size: UInt64, read: (_ position: UInt64, _ count: Int) throws(Failure) -> [UInt8]
     ) throws(Failure) {
         self.init()
-        for position in stride(from: 0, to: size, by: Int(JournalLayout.block)) {
+        for position in stride(from: 0, to: size, by: Int(JournalLayout.blockSize)) {
             let head = try read(position, FrameHeader.size)
             guard head.count == FrameHeader.size else { return }
             if position == 0, case .header = FrameHeader.parse(head, journal: journal, offset: 0) { return }

@@ -44,7 +44,7 @@ package struct Damage: Hashable, Sendable, CustomStringConvertible {
     /// What is wrong with the first bad frame.
     package var reason: Reason
     /// The kinds of all lost frames; nil unless all their headers were valid.
-    package var kinds: [UInt8]?
+    package var lostFrameKinds: [UInt8]?
 
     package var description: String {
         let what =
@@ -68,16 +68,16 @@ package struct ScanResult: Hashable, Sendable {
     /// The highest epoch of the frames before `end`.
     package var epoch: UInt64
     /// The damaged ranges in file order. Without `resynchronize` there is at most one.
-    package var gaps: [Damage]
+    package var damagedRanges: [Damage]
     /// The end of the last intact frame, which may lie beyond the damage.
-    package var lastEnd: UInt64
+    package var lastIntactFrameEnd: UInt64
 
-    package var damage: Damage? { gaps.first }
-    package var framesAfterDamage: Bool { lastEnd > end }
+    package var damage: Damage? { damagedRanges.first }
+    package var hasFramesAfterDamage: Bool { lastIntactFrameEnd > end }
 
     /// Reports truncation if the frames end before `known`, an offset that the file is known to have reached.
     package mutating func require(end known: UInt64) {
-        if gaps.isEmpty, end < known { gaps = [Damage(at: end, end: known, reason: .truncated)] }
+        if damagedRanges.isEmpty, end < known { damagedRanges = [Damage(at: end, end: known, reason: .truncated)] }
     }
 }
 
@@ -103,7 +103,7 @@ package func scanJournal(
     frame: (ScannedFrame) throws -> Void
 ) throws -> ScanResult {
     var scanner = Scanner(journal: journal, window: max(window, FrameHeader.size), length: length, epoch: epoch)
-    var progress = Progress(result: ScanResult(end: start, epoch: epoch, gaps: [], lastEnd: start))
+    var progress = Progress(result: ScanResult(end: start, epoch: epoch, damagedRanges: [], lastIntactFrameEnd: start))
     var position = start
     scan: while true {
         switch try scanner.examine(position, read) {
@@ -112,19 +112,19 @@ package func scanJournal(
             scanner.epoch = scanned.header.epoch
             try progress.accept(scanned, frame)
         case .end:
-            progress.giveUpPunched()
+            progress.treatPunchedAsDamage()
             break scan
         case .bad(let reason, let kind, let next):
-            progress.damaged(at: position, reason, kind)
+            progress.recordDamage(at: position, reason, kind)
             if case .newerFormat = reason { break scan }
             guard afterDamage == .resynchronize else { break scan }
             if let next { position = next } else { position = try scanner.nextMagic(after: position, read) }
         }
     }
-    guard var gap = progress.gap else { return progress.result }
+    guard var gap = progress.currentDamage else { return progress.result }
     gap.end = scanner.length
-    if afterDamage == .resynchronize { gap.end = try scanner.endOfBytes(from: gap.at, to: position, read) }
-    progress.result.gaps.append(gap)
+    if afterDamage == .resynchronize { gap.end = try scanner.endOfNonzeroBytes(from: gap.at, to: position, read) }
+    progress.result.damagedRanges.append(gap)
     return progress.result
 }
 
@@ -145,47 +145,47 @@ package func skipFrames(
 private struct Progress {
     var result: ScanResult
     /// The current damaged range, whose end is not known yet.
-    var gap: Damage?
+    var currentDamage: Damage?
     /// Punched frames (zeroed bodies) that no intact frame follows yet. Space is freed only after a later frame has finished the
     /// message, so if no such frame follows, the zeros come from a torn write.
-    private var punched: [ScannedFrame] = []
+    private var pendingPunchedFrames: [ScannedFrame] = []
 
     init(result: ScanResult) { self.result = result }
 
     mutating func accept(_ scanned: ScannedFrame, _ frame: (ScannedFrame) throws -> Void) throws {
-        guard !scanned.isPunched else { return punched.append(scanned) }
-        if var gap {
-            gap.end = punched.first?.offset ?? scanned.offset
-            result.gaps.append(gap)
-            self.gap = nil
+        guard !scanned.isPunched else { return pendingPunchedFrames.append(scanned) }
+        if var currentDamage {
+            currentDamage.end = pendingPunchedFrames.first?.offset ?? scanned.offset
+            result.damagedRanges.append(currentDamage)
+            self.currentDamage = nil
         }
-        if !punched.isEmpty {
-            for earlier in punched { try frame(earlier) }
-            punched = []
+        if !pendingPunchedFrames.isEmpty {
+            for earlier in pendingPunchedFrames { try frame(earlier) }
+            pendingPunchedFrames = []
         }
-        result.lastEnd = scanned.end
-        if result.gaps.isEmpty {
+        result.lastIntactFrameEnd = scanned.end
+        if result.damagedRanges.isEmpty {
             result.end = scanned.end
             result.epoch = scanned.header.epoch
         }
         try frame(scanned)
     }
 
-    mutating func damaged(at position: UInt64, _ reason: Damage.Reason, _ kind: UInt8?) {
-        giveUpPunched()
-        if gap == nil {
-            gap = Damage(at: position, end: position, reason: reason, kinds: kind.map { [$0] })
+    mutating func recordDamage(at position: UInt64, _ reason: Damage.Reason, _ kind: UInt8?) {
+        treatPunchedAsDamage()
+        if currentDamage == nil {
+            currentDamage = Damage(at: position, end: position, reason: reason, lostFrameKinds: kind.map { [$0] })
         } else if let kind {
-            gap?.kinds?.append(kind)
+            currentDamage?.lostFrameKinds?.append(kind)
         } else {
-            gap?.kinds = nil
+            currentDamage?.lostFrameKinds = nil
         }
     }
 
-    mutating func giveUpPunched() {
-        let lost = punched
-        punched = []
-        for frame in lost { damaged(at: frame.offset, .badBody, frame.header.kind) }
+    mutating func treatPunchedAsDamage() {
+        let lost = pendingPunchedFrames
+        pendingPunchedFrames = []
+        for frame in lost { recordDamage(at: frame.offset, .badBody, frame.header.kind) }
     }
 }
 
@@ -206,7 +206,7 @@ private struct Scanner {
     var epoch: UInt64
     /// The size of the next read, at most `window`. It is reduced after a gap, since another gap may follow soon.
     private var readAhead: Int
-    private var start: UInt64 = 0
+    private var bufferOffset: UInt64 = 0
     private var bytes: [UInt8] = []
 
     init(journal: JournalID, window: Int, length: UInt64, epoch: UInt64) {
@@ -302,7 +302,7 @@ private struct Scanner {
     }
 
     /// The offset after the last nonzero byte between `start` and `end`.
-    mutating func endOfBytes(from start: UInt64, to end: UInt64, _ read: Read) throws -> UInt64 {
+    mutating func endOfNonzeroBytes(from start: UInt64, to end: UInt64, _ read: Read) throws -> UInt64 {
         var end = min(end, length)
         while end > start {
             let count = min(end - start, UInt64(window))
@@ -321,7 +321,7 @@ private struct Scanner {
         while let index = try load(position, 1, read) {
             // The C function reads only within the count that it is given.
             let offset = bytes.withUnsafeBytes { baton_first_outside($0.baseAddress, index, $0.count, 0, 0) }
-            position = start + UInt64(offset)
+            position = bufferOffset + UInt64(offset)
             if offset < bytes.count { return position }
         }
         return nil
@@ -333,8 +333,8 @@ private struct Scanner {
         var position = position
         while let index = try load(position, 1, read) {
             let offset = bytes.withUnsafeBytes { all in all[index...].firstIndex(where: matches) }
-            if let offset { return start + UInt64(offset) }
-            position = start + UInt64(bytes.count)
+            if let offset { return bufferOffset + UInt64(offset) }
+            position = bufferOffset + UInt64(bytes.count)
         }
         return nil
     }
@@ -345,15 +345,15 @@ private struct Scanner {
     /// short.
     private mutating func load(_ position: UInt64, _ count: Int, _ read: Read) throws -> Int? {
         guard count > 0, UInt64(count) <= remaining(position) else { return nil }
-        if position >= start, position - start <= UInt64(bytes.count),
-            bytes.count - Int(position - start) >= count
+        if position >= bufferOffset, position - bufferOffset <= UInt64(bytes.count),
+            bytes.count - Int(position - bufferOffset) >= count
         {
-            return Int(position - start)
+            return Int(position - bufferOffset)
         }
         let wanted = Int(min(UInt64(max(readAhead, count)), remaining(position)))
         readAhead = min(window, readAhead * 2)
         bytes = try read(position, wanted)
-        start = position
+        bufferOffset = position
         if bytes.count > wanted { bytes.removeLast(bytes.count - wanted) }
         // The file is shorter than the caller said.
         if bytes.count < wanted { length = position + UInt64(bytes.count) }

@@ -6,16 +6,16 @@ internal import Primitives
 /// aborted transfer, or damage. A replica with such a frame does not count as intact.
 package struct PunchedBodies: Sendable {
     private var frames: [Range<UInt64>] = []
-    private var explained: Set<UInt64> = []
+    private var finishedFrameOffsets: Set<UInt64> = []
 
     package mutating func add(_ frame: ScannedFrame) {
         if frame.isPunched { frames.append(frame.offset..<frame.end) }
     }
 
     /// Records that a message is finished, which explains the punched frames that held its content.
-    package mutating func finished(_ content: AcceptRecord.Content) {
+    package mutating func markFinished(_ content: AcceptRecord.Content) {
         guard case .pieces(_, let pieces) = content, !frames.isEmpty else { return }
-        for piece in pieces { if let frame = frame(holding: piece) { explained.insert(frame.lowerBound) } }
+        for piece in pieces { if let frame = frame(holding: piece) { finishedFrameOffsets.insert(frame.lowerBound) } }
     }
 
     package func frame(holding piece: ContentPiece) -> Range<UInt64>? {
@@ -23,5 +23,5 @@ package struct PunchedBodies: Sendable {
         return index < frames.count && frames[index].contains(piece.offset) ? frames[index] : nil
     }
 
-    package var unexplained: [Range<UInt64>] { frames.filter { !explained.contains($0.lowerBound) } }
+    package var unexplainedFrames: [Range<UInt64>] { frames.filter { !finishedFrameOffsets.contains($0.lowerBound) } }
 }

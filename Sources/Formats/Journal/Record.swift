@@ -97,7 +97,7 @@ package struct AcceptRecord: Hashable, Sendable {
     }
 
     /// The `clientAddress` of a message that is restored from a backup.
-    package static let restoreClient = "restore"
+    package static let restoreClientAddress = "restore"
 
     // These properties use `Optional<T>`, not `T?`, for speed: a `T?` property is first set to nil, and the initializer then copies
     // the whole record.
@@ -109,7 +109,7 @@ package struct AcceptRecord: Hashable, Sendable {
     package var isEightBit: Bool
     package var isInternationalized: Bool
     /// The length of the header fields that Baton prepended to the client's content, such as `Received`.
-    package var prefixCount: UInt64
+    package var prependedLength: UInt64
     package var content: Content
     /// The size of the message as the client sent it, without dot-stuffing and the prepended fields.
     package var size: UInt64
@@ -125,13 +125,13 @@ package struct AcceptRecord: Hashable, Sendable {
     package var user: String
     package var tls: String
     /// In a bounce or delay warning, the id of the original message.
-    package var concerns: MessageID?
+    package var originalMessageID: MessageID?
     /// Set when a message of a damaged journal was accepted again and may have been delivered already.
     package var isUncertain = false
     /// A hash of the `From` address, by which deliveries are scheduled; 0 if it is unknown.
-    package var author: UInt32 = 0
+    package var authorHash: UInt32 = 0
     /// A hash of the content, if the same content recently went to the same recipients; otherwise 0.
-    package var repeatedContent: UInt32 = 0
+    package var repeatedContentHash: UInt32 = 0
     /// The ESMTP parameters that the client gave with the envelope.
     package var options: EnvelopeOptions
     /// The cursor of the journal's producer after this message; empty for other mail.
@@ -141,7 +141,7 @@ package struct AcceptRecord: Hashable, Sendable {
 
     package init(
         id: MessageID, time: WallTime, reversePath: [UInt8]?, recipients: [[UInt8]], content: Content, size: UInt64,
-        isEightBit: Bool = false, isInternationalized: Bool = false, prefixCount: UInt64 = 0,
+        isEightBit: Bool = false, isInternationalized: Bool = false, prependedLength: UInt64 = 0,
         fingerprint: Fingerprint? = nil, messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [],
         clientAddress: String = "", helo: [UInt8] = [], user: String = "", tls: String = "",
         options: EnvelopeOptions = EnvelopeOptions()
@@ -154,7 +154,7 @@ package struct AcceptRecord: Hashable, Sendable {
         self.size = size
         self.isEightBit = isEightBit
         self.isInternationalized = isInternationalized
-        self.prefixCount = prefixCount
+        self.prependedLength = prependedLength
         self.fingerprint = fingerprint
         self.messageIDField = messageIDField
         self.headerFields = headerFields
@@ -212,7 +212,7 @@ package struct OutcomeRecord: Hashable, Sendable {
     package var remote: String
     package var results: [RecipientResult]
     /// A bounce or delay warning that this outcome causes. The outcome frame also serves as the notice's `accept` frame.
-    @Rare package var notice: AcceptRecord? = nil
+    @BoxedOptional package var notice: AcceptRecord? = nil
 
     package init(
         message: MessageID, attempt: UInt32, time: WallTime, upstream: String, remote: String,
@@ -255,11 +255,11 @@ package struct RecipientResult: Hashable, Sendable {
     package var isSuppressed = false
     /// The upstream is now responsible for the DSNs that the sender requested (RFC 3461 §5.2.1). This flag is stored because a node
     /// that receives the result from another node, as a late outcome, cannot tell whether the upstream supports DSN.
-    package var isReportedOn = false
+    package var isDSNDelegated = false
     /// The recipient is delivered, but the message stays in the journal until a `discard` or `resend` frame follows.
-    package var isKept = false
+    package var isKeptForResend = false
     /// Set if the recipient was greylisted: the source address of the connection, or empty if the system chose it.
-    @Rare package var greylistedSource: String? = nil
+    @BoxedOptional package var greylistedSource: String? = nil
 
     package init(
         recipient: UInt32, status: Status, code: UInt16 = 0, enhanced: String = "", reply: [UInt8] = [],
@@ -285,9 +285,9 @@ package struct CommandRecord: Hashable, Sendable {
     package var by: String
     package var reason: String
     /// In a hold: the recipients were cancelled and can be restored until this time. Older readers see a plain hold.
-    package var removal: WallTime?
-    /// Only used with `removal`: whether the message has unfinished recipients besides the cancelled ones.
-    package var isPartial = false
+    package var restorableUntil: WallTime?
+    /// Only used with `restorableUntil`: whether the message has unfinished recipients besides the cancelled ones.
+    package var isPartialRemoval = false
 
     package init(message: MessageID, recipients: [UInt32] = [], time: WallTime, by: String, reason: String = "") {
         self.message = message

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Whether decoding copies mail content, or only locates it.
-package enum ContentReading: Hashable, Sendable {
+package enum ContentDecodingMode: Hashable, Sendable {
     /// The record includes the content.
     case kept
     /// The record omits the content: an accept has only its `range`, and a `body` record has no bytes.
@@ -13,12 +13,12 @@ extension Frame {
     ///
     /// A kind that this version does not know is returned as `unknown`.
     package static func decodeRecord(
-        kind: UInt8, body bytes: [UInt8], in range: Range<Int>? = nil, at offset: UInt64, content: ContentReading
+        kind: UInt8, body bytes: [UInt8], in range: Range<Int>? = nil, at offset: UInt64, content: ContentDecodingMode
     ) throws(MalformedBytes) -> Record {
         guard let known = FrameKind(rawValue: kind) else { return .unknown(kind: kind) }
         var reader = RecordReader(
             fields: ByteReader(bytes, in: range ?? 0..<bytes.count), bodyOffset: offset, content: content)
-        let record = try reader.record(known)
+        let record = try reader.readRecord(known)
         return record
     }
 
@@ -35,28 +35,29 @@ private struct RecordReader {
     /// The journal offset of the body, which starts at index `bodyStart` of the reader's bytes.
     let bodyOffset: UInt64
     let bodyStart: Int
-    let content: ContentReading
+    let content: ContentDecodingMode
 
-    init(fields: ByteReader, bodyOffset: UInt64, content: ContentReading) {
+    init(fields: ByteReader, bodyOffset: UInt64, content: ContentDecodingMode) {
         self.fields = fields
         self.bodyOffset = bodyOffset
         bodyStart = fields.position
         self.content = content
     }
 
-    mutating func record(_ kind: FrameKind) throws(MalformedBytes) -> Record {
+    mutating func readRecord(_ kind: FrameKind) throws(MalformedBytes) -> Record {
         switch kind {
         case .open:
             let record = OpenRecord(
-                cluster: try fields.readText(), origin: try replica(), replicas: try replicas(), time: try time())
+                cluster: try fields.readText(), origin: try readReplica(), replicas: try readReplicas(),
+                time: try readTime())
             try skipFields()
             return .open(record)
         case .takeover:
-            let record = TakeoverRecord(owner: try replica(), time: try time())
+            let record = TakeoverRecord(owner: try readReplica(), time: try readTime())
             try skipFields()
             return .takeover(record)
         case .replicas:
-            let list = try replicas()
+            let list = try readReplicas()
             try skipFields()
             return .replicas(list)
         case .seal:
@@ -67,7 +68,7 @@ private struct RecordReader {
             return .retire
         case .checkpoint:
             var retained: [MessageID] = []
-            for _ in 0..<(try counted(try fields.readVariable(), in: fields, each: 16)) {
+            for _ in 0..<(try validatedCount(try fields.readVarint(), in: fields, each: 16)) {
                 retained.append(MessageID(try fields.readULID()))
             }
             try skipFields()
@@ -76,7 +77,7 @@ private struct RecordReader {
             try skipFields()
             return .gap
         case .position, .answered:
-            let offset = try fields.readCounter()
+            let offset = try fields.readOffsetOrEpoch()
             try skipFields()
             return kind == .position ? .position(offset) : .answered(upTo: offset)
         case .cursor:
@@ -84,42 +85,42 @@ private struct RecordReader {
             try skipFields()
             return .cursor(cursor)
         case .body:
-            let stream = StreamID(try fields.readVariable())
+            let stream = StreamID(try fields.readVarint())
             return .body(stream, content == .kept ? Array(fields.bytes[fields.position..<fields.end]) : [])
         case .abort:
-            let stream = StreamID(try fields.readVariable())
+            let stream = StreamID(try fields.readVarint())
             try skipFields()
             return .abort(stream)
-        case .accept: return .accept(try accept(until: fields.end))
+        case .accept: return .accept(try readAccept(until: fields.end))
         case .acceptWithCursor:
             let cursor = try fields.readBytes()
             guard !cursor.isEmpty else { throw MalformedBytes("the cursor of an accept record is empty") }
-            var accept = try accept(until: fields.end)
+            var accept = try readAccept(until: fields.end)
             accept.cursor = cursor
             return .accept(accept)
-        case .attempt: return .attempt(try attempt())
-        case .outcome: return .outcome(try outcome())
-        case .hold: return .hold(try command())
-        case .release: return .release(try command())
-        case .cancel: return .cancel(try command())
-        case .discard: return .discard(try command())
-        case .deferral: return .deferral(try command())
-        case .uncertain: return .uncertain(try command())
+        case .attempt: return .attempt(try readAttempt())
+        case .outcome: return .outcome(try readOutcome())
+        case .hold: return .hold(try readCommand())
+        case .release: return .release(try readCommand())
+        case .cancel: return .cancel(try readCommand())
+        case .discard: return .discard(try readCommand())
+        case .deferral: return .deferral(try readCommand())
+        case .uncertain: return .uncertain(try readCommand())
         case .redirect, .resend:
-            let record = try commandFields()
+            let record = try readCommandFields()
             let upstream = try fields.readText()
             try skipFields()
             return kind == .resend ? .resend(record, upstream: upstream) : .redirect(record, upstream: upstream)
         }
     }
 
-    private mutating func accept(until end: Int) throws(MalformedBytes) -> AcceptRecord {
+    private mutating func readAccept(until end: Int) throws(MalformedBytes) -> AcceptRecord {
         var accept = AcceptRecord(
-            id: MessageID(try fields.readULID()), time: try time(), reversePath: nil, recipients: [],
+            id: MessageID(try fields.readULID()), time: try readTime(), reversePath: nil, recipients: [],
             content: .inline([]), size: 0)
         var hasContent = false
         while fields.position < end {
-            let tag = try fields.readVariable()
+            let tag = try fields.readVarint()
             let range = try fields.readStringRange()
             guard range.upperBound <= end else { throw MalformedBytes("a field extends beyond its record") }
             switch tag {
@@ -127,12 +128,12 @@ private struct RecordReader {
             case AcceptTag.recipient: accept.recipients.append(bytes(range))
             case AcceptTag.eightBit: accept.isEightBit = true
             case AcceptTag.internationalized: accept.isInternationalized = true
-            case AcceptTag.prefixCount:
+            case AcceptTag.prependedLength:
                 var value = ByteReader(fields.bytes, in: range)
-                accept.prefixCount = try value.readVariable()
+                accept.prependedLength = try value.readVarint()
             case AcceptTag.size:
                 var value = ByteReader(fields.bytes, in: range)
-                accept.size = try value.readVariable()
+                accept.size = try value.readVarint()
             case AcceptTag.fingerprint:
                 var value = ByteReader(fields.bytes, in: range)
                 // A fingerprint of an unknown kind, from a newer version, is ignored.
@@ -144,17 +145,17 @@ private struct RecordReader {
             case AcceptTag.helo: accept.helo = bytes(range)
             case AcceptTag.user: accept.user = text(range)
             case AcceptTag.tls: accept.tls = text(range)
-            case AcceptTag.concerns:
+            case AcceptTag.originalMessageID:
                 var value = ByteReader(fields.bytes, in: range)
-                accept.concerns = MessageID(try value.readULID())
+                accept.originalMessageID = MessageID(try value.readULID())
             case AcceptTag.uncertain: accept.isUncertain = true
             case AcceptTag.headerField: accept.headerFields.append(bytes(range))
-            case AcceptTag.author:
+            case AcceptTag.authorHash:
                 var value = ByteReader(fields.bytes, in: range)
-                accept.author = try narrow(try value.readVariable())
-            case AcceptTag.repeatedContent:
+                accept.authorHash = try narrow(try value.readVarint())
+            case AcceptTag.repeatedContentHash:
                 var value = ByteReader(fields.bytes, in: range)
-                accept.repeatedContent = try narrow(try value.readVariable())
+                accept.repeatedContentHash = try narrow(try value.readVarint())
             case AcceptTag.pieces:
                 accept.content = try pieces(range)
                 hasContent = true
@@ -185,7 +186,7 @@ private struct RecordReader {
     ) throws(MalformedBytes) -> Bool {
         var value = ByteReader(fields.bytes, in: range)
         switch tag {
-        case AcceptTag.returned:
+        case AcceptTag.returnedContent:
             options.returned = .init(rawValue: try value.read())
             return options.returned != nil
         case AcceptTag.envelopeID: options.envelopeID = bytes(range)
@@ -193,11 +194,11 @@ private struct RecordReader {
             options.tls = .init(rawValue: try value.read())
             return options.tls != nil
         case AcceptTag.priority: options.priority = Int8(bitPattern: try value.read())
-        case AcceptTag.holdInterval: options.hold = .interval(try narrow(try value.readVariable()))
+        case AcceptTag.holdInterval: options.hold = .interval(try narrow(try value.readVarint()))
         case AcceptTag.holdUntil:
             options.hold = .until(WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self))))
         case AcceptTag.recipientOptions:
-            let index: UInt32 = try narrow(try value.readVariable())
+            let index: UInt32 = try narrow(try value.readVarint())
             let notify: UInt8 = try value.read()
             guard Int(index) < recipients else { throw MalformedBytes("options refer to an unknown recipient") }
             options.set(
@@ -211,40 +212,42 @@ private struct RecordReader {
 
     private func pieces(_ range: Range<Int>) throws(MalformedBytes) -> AcceptRecord.Content {
         var reader = ByteReader(fields.bytes, in: range)
-        let stream = StreamID(try reader.readVariable())
-        let count = try counted(try reader.readVariable(), in: reader, each: 2)
+        let stream = StreamID(try reader.readVarint())
+        let count = try validatedCount(try reader.readVarint(), in: reader, each: 2)
         var pieces: [ContentPiece] = []
         pieces.reserveCapacity(count)
         for _ in 0..<count {
-            let offset = try reader.readCounter()
-            pieces.append(ContentPiece(offset: offset, count: try narrow(try reader.readVariable())))
+            let offset = try reader.readOffsetOrEpoch()
+            pieces.append(ContentPiece(offset: offset, count: try narrow(try reader.readVarint())))
         }
         return .pieces(stream, pieces)
     }
 
-    private mutating func attempt() throws(MalformedBytes) -> AttemptRecord {
+    private mutating func readAttempt() throws(MalformedBytes) -> AttemptRecord {
         let record = AttemptRecord(
-            message: MessageID(try fields.readULID()), number: try narrow(try fields.readVariable()), time: try time(),
-            upstream: try fields.readText(), recipients: try indices())
+            message: MessageID(try fields.readULID()), number: try narrow(try fields.readVarint()),
+            time: try readTime(),
+            upstream: try fields.readText(), recipients: try readIndices())
         try skipFields()
         return record
     }
 
-    private mutating func outcome() throws(MalformedBytes) -> OutcomeRecord {
+    private mutating func readOutcome() throws(MalformedBytes) -> OutcomeRecord {
         var record = OutcomeRecord(
-            message: MessageID(try fields.readULID()), attempt: try narrow(try fields.readVariable()), time: try time(),
+            message: MessageID(try fields.readULID()), attempt: try narrow(try fields.readVarint()),
+            time: try readTime(),
             upstream: try fields.readText(), remote: try fields.readText(), results: [])
         // Each result takes at least five bytes: length, index, status, code and tries.
-        let count = try counted(try fields.readVariable(), in: fields, each: 5)
+        let count = try validatedCount(try fields.readVarint(), in: fields, each: 5)
         record.results.reserveCapacity(count)
         for _ in 0..<count { record.results.append(try result(try fields.readStringRange())) }
         while !fields.isAtEnd {
-            let tag = try fields.readVariable()
+            let tag = try fields.readVarint()
             let range = try fields.readStringRange()
             if tag == OutcomeTag.notice {
                 var inner = self
                 inner.fields = ByteReader(fields.bytes, in: range)
-                record.notice = try inner.accept(until: range.upperBound)
+                record.notice = try inner.readAccept(until: range.upperBound)
             }
         }
         return record
@@ -252,15 +255,15 @@ private struct RecordReader {
 
     private func result(_ range: Range<Int>) throws(MalformedBytes) -> RecipientResult {
         var reader = ByteReader(fields.bytes, in: range)
-        let recipient: UInt32 = try narrow(try reader.readVariable())
+        let recipient: UInt32 = try narrow(try reader.readVarint())
         guard let status = RecipientResult.Status(rawValue: try reader.read()) else {
             throw MalformedBytes("unknown recipient status")
         }
         var result = RecipientResult(
-            recipient: recipient, status: status, code: try narrow(try reader.readVariable()),
-            tries: try narrow(try reader.readVariable()))
+            recipient: recipient, status: status, code: try narrow(try reader.readVarint()),
+            tries: try narrow(try reader.readVarint()))
         while !reader.isAtEnd {
-            let tag = try reader.readVariable()
+            let tag = try reader.readVarint()
             let value = try reader.readStringRange()
             switch tag {
             case ResultTag.enhanced: result.enhanced = text(value)
@@ -270,8 +273,8 @@ private struct RecordReader {
                 result.due = WallTime(milliseconds: Int64(bitPattern: try number.read(UInt64.self)))
             case ResultTag.held: result.isHeld = true
             case ResultTag.suppressed: result.isSuppressed = true
-            case ResultTag.reportedOn: result.isReportedOn = true
-            case ResultTag.kept: result.isKept = true
+            case ResultTag.dsnDelegated: result.isDSNDelegated = true
+            case ResultTag.kept: result.isKeptForResend = true
             case ResultTag.greylistedSource: result.greylistedSource = text(value)
             default: break
             }
@@ -279,61 +282,61 @@ private struct RecordReader {
         return result
     }
 
-    private mutating func command() throws(MalformedBytes) -> CommandRecord {
-        var record = try commandFields()
+    private mutating func readCommand() throws(MalformedBytes) -> CommandRecord {
+        var record = try readCommandFields()
         while !fields.isAtEnd {
-            let tag = try fields.readVariable()
+            let tag = try fields.readVarint()
             let range = try fields.readStringRange()
             guard tag == CommandTag.removal || tag == CommandTag.partialRemoval else { continue }
-            record.isPartial = tag == CommandTag.partialRemoval
+            record.isPartialRemoval = tag == CommandTag.partialRemoval
             var value = ByteReader(fields.bytes, in: range)
-            record.removal = WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self)))
+            record.restorableUntil = WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self)))
         }
         return record
     }
 
-    private mutating func commandFields() throws(MalformedBytes) -> CommandRecord {
+    private mutating func readCommandFields() throws(MalformedBytes) -> CommandRecord {
         let message = MessageID(try fields.readULID())
-        let time = try time()
+        let time = try readTime()
         return CommandRecord(
-            message: message, recipients: try indices(), time: time, by: try fields.readText(),
+            message: message, recipients: try readIndices(), time: time, by: try fields.readText(),
             reason: try fields.readText())
     }
 
-    private mutating func replica() throws(MalformedBytes) -> ReplicaID {
+    private mutating func readReplica() throws(MalformedBytes) -> ReplicaID {
         ReplicaID(node: try fields.readText(), disk: DiskID(try fields.readULID()))
     }
 
-    private mutating func replicas() throws(MalformedBytes) -> [ReplicaID] {
-        let count = try counted(try fields.readVariable(), in: fields, each: 17)
+    private mutating func readReplicas() throws(MalformedBytes) -> [ReplicaID] {
+        let count = try validatedCount(try fields.readVarint(), in: fields, each: 17)
         var list: [ReplicaID] = []
         list.reserveCapacity(count)
-        for _ in 0..<count { list.append(try replica()) }
+        for _ in 0..<count { list.append(try readReplica()) }
         return list
     }
 
-    private mutating func indices() throws(MalformedBytes) -> [UInt32] {
-        let count = try counted(try fields.readVariable(), in: fields, each: 1)
+    private mutating func readIndices() throws(MalformedBytes) -> [UInt32] {
+        let count = try validatedCount(try fields.readVarint(), in: fields, each: 1)
         var list: [UInt32] = []
         list.reserveCapacity(count)
-        for _ in 0..<count { list.append(try narrow(try fields.readVariable())) }
+        for _ in 0..<count { list.append(try narrow(try fields.readVarint())) }
         return list
     }
 
-    private mutating func time() throws(MalformedBytes) -> WallTime {
+    private mutating func readTime() throws(MalformedBytes) -> WallTime {
         WallTime(milliseconds: Int64(bitPattern: try fields.read(UInt64.self)))
     }
 
     /// Skips the tagged fields that newer versions may have added. Any other trailing bytes are malformed.
     private mutating func skipFields() throws(MalformedBytes) {
         while !fields.isAtEnd {
-            _ = try fields.readVariable()
+            _ = try fields.readVarint()
             _ = try fields.readStringRange()
         }
     }
 
     /// Rejects a count that the remaining bytes cannot hold, before memory is reserved for it.
-    private func counted(_ count: UInt64, in reader: ByteReader, each size: Int) throws(MalformedBytes) -> Int {
+    private func validatedCount(_ count: UInt64, in reader: ByteReader, each size: Int) throws(MalformedBytes) -> Int {
         guard count <= UInt64(reader.remaining / size) else {
             throw MalformedBytes("a count exceeds the remaining data")
         }
@@ -352,7 +355,7 @@ private struct RecordReader {
 
 extension Frame {
     /// Decodes the frame in `range` of `bytes` without copying its content; nil if the range is not exactly one frame.
-    package static func located(
+    package static func decodeWithoutContent(
         _ bytes: [UInt8], in range: Range<Int>, of journal: JournalID, at offset: UInt64
     ) -> ScannedFrame? {
         guard range.count >= FrameHeader.size,

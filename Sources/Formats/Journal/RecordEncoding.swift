@@ -8,27 +8,27 @@ extension Record {
     func write<Sink: FieldSink>(to sink: inout Sink) {
         switch self {
         case .open(let open):
-            sink.string(open.cluster)
-            sink.replica(open.origin)
-            sink.replicas(open.replicas)
-            sink.time(open.time)
+            sink.writeString(open.cluster)
+            sink.writeReplica(open.origin)
+            sink.writeReplicas(open.replicas)
+            sink.writeTime(open.time)
         case .takeover(let takeover):
-            sink.replica(takeover.owner)
-            sink.time(takeover.time)
-        case .replicas(let replicas): sink.replicas(replicas)
+            sink.writeReplica(takeover.owner)
+            sink.writeTime(takeover.time)
+        case .replicas(let replicas): sink.writeReplicas(replicas)
         case .seal, .retire, .gap: break
         case .checkpoint(let retained):
-            sink.variable(UInt64(retained.count))
-            for id in retained { sink.id(id.ulid) }
-        case .position(let offset), .answered(let offset): sink.variable(offset)
+            sink.writeVarint(UInt64(retained.count))
+            for id in retained { sink.writeID(id.ulid) }
+        case .position(let offset), .answered(let offset): sink.writeVarint(offset)
         case .cursor(let cursor):
-            sink.string(cursor.value)
-            sink.byte(cursor.isPaused ? 1 : 0)
+            sink.writeString(cursor.value)
+            sink.writeByte(cursor.isPaused ? 1 : 0)
         case .body(let stream, let bytes):
             // The content has no length prefix: it extends to the end of the frame.
-            sink.variable(stream.number)
+            sink.writeVarint(stream.number)
             bytes.withUnsafeBytes { sink.copy($0) }
-        case .abort(let stream): sink.variable(stream.number)
+        case .abort(let stream): sink.writeVarint(stream.number)
         case .accept(let accept): accept.write(to: &sink)
         case .attempt(let attempt): attempt.write(to: &sink)
         case .outcome(let outcome): outcome.write(to: &sink)
@@ -36,7 +36,7 @@ extension Record {
         case .discard(let command), .deferral(let command), .uncertain(let command): command.write(to: &sink)
         case .redirect(let command, let upstream), .resend(let command, let upstream):
             command.write(to: &sink)
-            sink.string(upstream)
+            sink.writeString(upstream)
         case .unknown: preconditionFailure("a frame of an unknown kind is copied, never encoded")
         }
     }
@@ -50,95 +50,95 @@ extension AcceptRecord {
             bytes.withUnsafeBytes { sink.copy($0) }
         case .pieces(let stream, let pieces):
             writeEnvelope(to: &sink)
-            sink.variable(AcceptTag.pieces)
+            sink.writeVarint(AcceptTag.pieces)
             var count = CountingSink()
-            count.pieces(stream, pieces)
-            sink.variable(UInt64(count.count))
-            sink.pieces(stream, pieces)
+            count.writePieces(stream, pieces)
+            sink.writeVarint(UInt64(count.count))
+            sink.writePieces(stream, pieces)
         case .range:
             preconditionFailure("an accept is written with its content's bytes, not with where they once were")
         }
     }
 
-    /// Writes everything that precedes `contentCount` bytes of inline content.
+    /// Writes everything that precedes `contentByteCount` bytes of inline content.
     func writeHead<Sink: FieldSink>(to sink: inout Sink, contentCount: Int) {
         writeEnvelope(to: &sink)
-        sink.variable(AcceptTag.content)
-        sink.variable(UInt64(contentCount))
+        sink.writeVarint(AcceptTag.content)
+        sink.writeVarint(UInt64(contentCount))
     }
 
     private func writeEnvelope<Sink: FieldSink>(to sink: inout Sink) {
-        if !cursor.isEmpty { sink.string(cursor) }
-        sink.id(id.ulid)
-        sink.time(time)
-        if let reversePath { sink.field(AcceptTag.reversePath, reversePath) }
-        for recipient in recipients { sink.field(AcceptTag.recipient, recipient) }
-        sink.flag(AcceptTag.eightBit, isEightBit)
-        sink.flag(AcceptTag.internationalized, isInternationalized)
-        if prefixCount > 0 {
-            sink.variable(AcceptTag.prefixCount)
-            sink.variable(sink.length(prefixCount))
-            sink.variable(prefixCount)
+        if !cursor.isEmpty { sink.writeString(cursor) }
+        sink.writeID(id.ulid)
+        sink.writeTime(time)
+        if let reversePath { sink.writeField(AcceptTag.reversePath, reversePath) }
+        for recipient in recipients { sink.writeField(AcceptTag.recipient, recipient) }
+        sink.writeFlag(AcceptTag.eightBit, isEightBit)
+        sink.writeFlag(AcceptTag.internationalized, isInternationalized)
+        if prependedLength > 0 {
+            sink.writeVarint(AcceptTag.prependedLength)
+            sink.writeVarint(sink.varintLength(prependedLength))
+            sink.writeVarint(prependedLength)
         }
-        sink.variable(AcceptTag.size)
-        sink.variable(sink.length(size))
-        sink.variable(size)
+        sink.writeVarint(AcceptTag.size)
+        sink.writeVarint(sink.varintLength(size))
+        sink.writeVarint(size)
         if let fingerprint {
-            sink.variable(AcceptTag.fingerprint)
-            sink.variable(17)
-            sink.byte(fingerprint.kind.rawValue)
-            sink.fixed(fingerprint.high)
-            sink.fixed(fingerprint.low)
+            sink.writeVarint(AcceptTag.fingerprint)
+            sink.writeVarint(17)
+            sink.writeByte(fingerprint.kind.rawValue)
+            sink.writeFixed64(fingerprint.high)
+            sink.writeFixed64(fingerprint.low)
         }
-        sink.optionalField(AcceptTag.messageIDField, messageIDField)
-        sink.optionalField(AcceptTag.clientAddress, clientAddress)
-        sink.optionalField(AcceptTag.helo, helo)
-        sink.optionalField(AcceptTag.user, user)
-        sink.optionalField(AcceptTag.tls, tls)
-        if let concerns {
-            sink.variable(AcceptTag.concerns)
-            sink.variable(16)
-            sink.id(concerns.ulid)
+        sink.writeOptionalField(AcceptTag.messageIDField, messageIDField)
+        sink.writeOptionalField(AcceptTag.clientAddress, clientAddress)
+        sink.writeOptionalField(AcceptTag.helo, helo)
+        sink.writeOptionalField(AcceptTag.user, user)
+        sink.writeOptionalField(AcceptTag.tls, tls)
+        if let originalMessageID {
+            sink.writeVarint(AcceptTag.originalMessageID)
+            sink.writeVarint(16)
+            sink.writeID(originalMessageID.ulid)
         }
-        sink.flag(AcceptTag.uncertain, isUncertain)
-        for field in headerFields { sink.field(AcceptTag.headerField, field) }
-        if author != 0 {
-            sink.variable(AcceptTag.author)
-            sink.variable(sink.length(UInt64(author)))
-            sink.variable(UInt64(author))
+        sink.writeFlag(AcceptTag.uncertain, isUncertain)
+        for field in headerFields { sink.writeField(AcceptTag.headerField, field) }
+        if authorHash != 0 {
+            sink.writeVarint(AcceptTag.authorHash)
+            sink.writeVarint(sink.varintLength(UInt64(authorHash)))
+            sink.writeVarint(UInt64(authorHash))
         }
-        if repeatedContent != 0 {
-            sink.variable(AcceptTag.repeatedContent)
-            sink.variable(sink.length(UInt64(repeatedContent)))
-            sink.variable(UInt64(repeatedContent))
+        if repeatedContentHash != 0 {
+            sink.writeVarint(AcceptTag.repeatedContentHash)
+            sink.writeVarint(sink.varintLength(UInt64(repeatedContentHash)))
+            sink.writeVarint(UInt64(repeatedContentHash))
         }
         if !options.isEmpty { options.write(to: &sink) }
-        for unknown in unknownFields { sink.field(unknown.tag, unknown.bytes) }
+        for unknown in unknownFields { sink.writeField(unknown.tag, unknown.bytes) }
     }
 }
 
 extension EnvelopeOptions {
     func write<Sink: FieldSink>(to sink: inout Sink) {
-        if let returned { sink.byteField(AcceptTag.returned, returned.rawValue) }
-        sink.optionalField(AcceptTag.envelopeID, envelopeID)
-        if let tls { sink.byteField(AcceptTag.transportSecurity, tls.rawValue) }
-        if let priority { sink.byteField(AcceptTag.priority, UInt8(bitPattern: priority)) }
+        if let returned { sink.writeByteField(AcceptTag.returnedContent, returned.rawValue) }
+        sink.writeOptionalField(AcceptTag.envelopeID, envelopeID)
+        if let tls { sink.writeByteField(AcceptTag.transportSecurity, tls.rawValue) }
+        if let priority { sink.writeByteField(AcceptTag.priority, UInt8(bitPattern: priority)) }
         switch hold {
         case .interval(let seconds):
-            sink.variable(AcceptTag.holdInterval)
-            sink.variable(sink.length(UInt64(seconds)))
-            sink.variable(UInt64(seconds))
+            sink.writeVarint(AcceptTag.holdInterval)
+            sink.writeVarint(sink.varintLength(UInt64(seconds)))
+            sink.writeVarint(UInt64(seconds))
         case .until(let time):
-            sink.variable(AcceptTag.holdUntil)
-            sink.variable(8)
-            sink.time(time)
+            sink.writeVarint(AcceptTag.holdUntil)
+            sink.writeVarint(8)
+            sink.writeTime(time)
         case nil: break
         }
         for (index, recipient) in recipients.enumerated() where recipient != RecipientOptions() {
-            sink.variable(AcceptTag.recipientOptions)
-            sink.variable(sink.length(UInt64(index)) + 1 + UInt64(recipient.originalRecipient.count))
-            sink.variable(UInt64(index))
-            sink.byte(recipient.notify.map { $0.rawValue | 0x80 } ?? 0)
+            sink.writeVarint(AcceptTag.recipientOptions)
+            sink.writeVarint(sink.varintLength(UInt64(index)) + 1 + UInt64(recipient.originalRecipient.count))
+            sink.writeVarint(UInt64(index))
+            sink.writeByte(recipient.notify.map { $0.rawValue | 0x80 } ?? 0)
             recipient.originalRecipient.withUnsafeBytes { sink.copy($0) }
         }
     }
@@ -146,33 +146,33 @@ extension EnvelopeOptions {
 
 extension AttemptRecord {
     func write<Sink: FieldSink>(to sink: inout Sink) {
-        sink.id(message.ulid)
-        sink.variable(UInt64(number))
-        sink.time(time)
-        sink.string(upstream)
-        sink.indices(recipients)
+        sink.writeID(message.ulid)
+        sink.writeVarint(UInt64(number))
+        sink.writeTime(time)
+        sink.writeString(upstream)
+        sink.writeIndices(recipients)
     }
 }
 
 extension OutcomeRecord {
     func write<Sink: FieldSink>(to sink: inout Sink) {
-        sink.id(message.ulid)
-        sink.variable(UInt64(attempt))
-        sink.time(time)
-        sink.string(upstream)
-        sink.string(remote)
-        sink.variable(UInt64(results.count))
+        sink.writeID(message.ulid)
+        sink.writeVarint(UInt64(attempt))
+        sink.writeTime(time)
+        sink.writeString(upstream)
+        sink.writeString(remote)
+        sink.writeVarint(UInt64(results.count))
         for result in results {
             var count = CountingSink()
             result.write(to: &count)
-            sink.variable(UInt64(count.count))
+            sink.writeVarint(UInt64(count.count))
             result.write(to: &sink)
         }
         if let notice {
-            sink.variable(OutcomeTag.notice)
+            sink.writeVarint(OutcomeTag.notice)
             var count = CountingSink()
             notice.write(to: &count)
-            sink.variable(UInt64(count.count))
+            sink.writeVarint(UInt64(count.count))
             notice.write(to: &sink)
         }
     }
@@ -180,63 +180,63 @@ extension OutcomeRecord {
 
 extension RecipientResult {
     func write<Sink: FieldSink>(to sink: inout Sink) {
-        sink.variable(UInt64(recipient))
-        sink.byte(status.rawValue)
-        sink.variable(UInt64(code))
-        sink.variable(UInt64(tries))
-        sink.optionalField(ResultTag.enhanced, enhanced)
-        sink.optionalField(ResultTag.reply, reply)
+        sink.writeVarint(UInt64(recipient))
+        sink.writeByte(status.rawValue)
+        sink.writeVarint(UInt64(code))
+        sink.writeVarint(UInt64(tries))
+        sink.writeOptionalField(ResultTag.enhanced, enhanced)
+        sink.writeOptionalField(ResultTag.reply, reply)
         if let due {
-            sink.variable(ResultTag.due)
-            sink.variable(8)
-            sink.time(due)
+            sink.writeVarint(ResultTag.due)
+            sink.writeVarint(8)
+            sink.writeTime(due)
         }
-        sink.flag(ResultTag.held, isHeld)
-        sink.flag(ResultTag.suppressed, isSuppressed)
-        sink.flag(ResultTag.reportedOn, isReportedOn)
-        sink.flag(ResultTag.kept, isKept)
-        if let greylistedSource { sink.field(ResultTag.greylistedSource, Array(greylistedSource.utf8)) }
+        sink.writeFlag(ResultTag.held, isHeld)
+        sink.writeFlag(ResultTag.suppressed, isSuppressed)
+        sink.writeFlag(ResultTag.dsnDelegated, isDSNDelegated)
+        sink.writeFlag(ResultTag.kept, isKeptForResend)
+        if let greylistedSource { sink.writeField(ResultTag.greylistedSource, Array(greylistedSource.utf8)) }
     }
 }
 
 extension CommandRecord {
     func write<Sink: FieldSink>(to sink: inout Sink) {
-        sink.id(message.ulid)
-        sink.time(time)
-        sink.indices(recipients)
-        sink.string(by)
-        sink.string(reason)
-        if let removal {
-            sink.variable(isPartial ? CommandTag.partialRemoval : CommandTag.removal)
-            sink.variable(8)
-            sink.time(removal)
+        sink.writeID(message.ulid)
+        sink.writeTime(time)
+        sink.writeIndices(recipients)
+        sink.writeString(by)
+        sink.writeString(reason)
+        if let restorableUntil {
+            sink.writeVarint(isPartialRemoval ? CommandTag.partialRemoval : CommandTag.removal)
+            sink.writeVarint(8)
+            sink.writeTime(restorableUntil)
         }
     }
 }
 
 extension FieldSink {
-    fileprivate mutating func replica(_ replica: ReplicaID) {
-        string(replica.node)
-        id(replica.disk.bits)
+    fileprivate mutating func writeReplica(_ replica: ReplicaID) {
+        writeString(replica.node)
+        writeID(replica.disk.bits)
     }
 
-    fileprivate mutating func replicas(_ replicas: [ReplicaID]) {
-        variable(UInt64(replicas.count))
-        for replica in replicas { self.replica(replica) }
+    fileprivate mutating func writeReplicas(_ replicas: [ReplicaID]) {
+        writeVarint(UInt64(replicas.count))
+        for replica in replicas { self.writeReplica(replica) }
     }
 
     @inline(__always)
-    fileprivate mutating func indices(_ indices: [UInt32]) {
-        variable(UInt64(indices.count))
-        for index in indices { variable(UInt64(index)) }
+    fileprivate mutating func writeIndices(_ indices: [UInt32]) {
+        writeVarint(UInt64(indices.count))
+        for index in indices { writeVarint(UInt64(index)) }
     }
 
-    fileprivate mutating func pieces(_ stream: StreamID, _ pieces: [ContentPiece]) {
-        variable(stream.number)
-        variable(UInt64(pieces.count))
+    fileprivate mutating func writePieces(_ stream: StreamID, _ pieces: [ContentPiece]) {
+        writeVarint(stream.number)
+        writeVarint(UInt64(pieces.count))
         for piece in pieces {
-            variable(piece.offset)
-            variable(UInt64(piece.count))
+            writeVarint(piece.offset)
+            writeVarint(UInt64(piece.count))
         }
     }
 }

@@ -45,7 +45,7 @@ package struct SalvageReport: Hashable, Sendable {
 
 /// How to interpret bad bytes after the last intact frame. A torn write and a flipped bit in the last frame look the
 /// same.
-package enum TailReading: Hashable, Sendable {
+package enum TailInterpretation: Hashable, Sendable {
     /// The bytes are a torn write of uncommitted frames. An uncommitted delivery attempt cannot have sent its final dot.
     case torn
     /// The bad bytes may have been committed frames.
@@ -59,15 +59,15 @@ package struct Salvage: Sendable {
         var offset: UInt64
         /// An element is nil once its recipient is finished.
         var recipients: [SalvagedRecipient?]
-        var unfinished: Int
+        var unfinishedCount: Int
         /// For each recipient, the offset of the last frame that treats it as unfinished.
-        var lastSeen: [UInt64]
+        var lastSeenOffsets: [UInt64]
         var attempts: [Attempt] = []
         /// Numbers of attempts whose outcome was seen.
-        var outcomes: Set<UInt32> = []
-        var mayBeDelivered: Set<UInt32> = []
+        var completedAttemptNumbers: Set<UInt32> = []
+        var possiblyDeliveredRecipients: Set<UInt32> = []
         /// The delivered recipients that a `resend` frame may queue again.
-        var kept: Set<UInt32> = []
+        var keptRecipients: Set<UInt32> = []
     }
 
     fileprivate struct Attempt {
@@ -81,7 +81,7 @@ package struct Salvage: Sendable {
     /// Messages whose accept was not seen, with their recipients that are not known to be finished.
     private var orphans: [MessageID: Set<UInt32>] = [:]
     /// Maps the start offset of each intact `body` frame's content to its end.
-    private var bodies: [UInt64: UInt64] = [:]
+    private var bodyEndsByOffset: [UInt64: UInt64] = [:]
     private var punched = PunchedBodies()
     private var unknownKinds: Set<UInt8> = []
 
@@ -95,14 +95,16 @@ package struct Salvage: Sendable {
         case .outcome(let outcome):
             end(outcome, at: frame.offset)
             if let notice = outcome.notice { begin(notice, at: frame.offset) }
-        case .hold(let command): carryOut(command, frame.offset) { $0?.isHeld = true }
-        case .release(let command): carryOut(command, frame.offset) { $0?.isHeld = false }
-        case .redirect(let command, let upstream): carryOut(command, frame.offset) { $0?.redirect = upstream }
-        case .cancel(let command): carryOut(command, frame.offset) { $0 = nil }
+        case .hold(let command): applyCommand(command, frame.offset) { $0?.isHeld = true }
+        case .release(let command): applyCommand(command, frame.offset) { $0?.isHeld = false }
+        case .redirect(let command, let upstream): applyCommand(command, frame.offset) { $0?.redirect = upstream }
+        case .cancel(let command): applyCommand(command, frame.offset) { $0 = nil }
         case .discard(let command): stopKeeping(command, isResent: false, frame.offset)
         case .resend(let command, _): stopKeeping(command, isResent: true, frame.offset)
         case .body:
-            if let content = frame.content, !frame.isPunched { bodies[content.lowerBound] = content.upperBound }
+            if let content = frame.content, !frame.isPunched {
+                bodyEndsByOffset[content.lowerBound] = content.upperBound
+            }
         case .unknown(let kind): unknownKinds.insert(kind)
         case .checkpoint(let ids):
             // Messages that the checkpoint omits are finished, even if compaction dropped the frames that say so.
@@ -116,23 +118,24 @@ package struct Salvage: Sendable {
     }
 
     /// Produces the report from the added frames and the damage that the scan found.
-    package consuming func finish(_ scan: ScanResult, tail: TailReading) -> SalvageReport {
-        var report = SalvageReport(unknownKinds: unknownKinds, unexplainedPunches: punched.unexplained)
+    package consuming func finish(_ scan: ScanResult, tail: TailInterpretation) -> SalvageReport {
+        var report = SalvageReport(unknownKinds: unknownKinds, unexplainedPunches: punched.unexplainedFrames)
         report.lost = orphans.filter { !$0.value.isEmpty }.keys.sorted()
-        let gaps = scan.gaps.filter { gap in
-            gap.couldHoldAnEnd && (tail == .damaged || gap.at < scan.lastEnd)
+        let gaps = scan.damagedRanges.filter { gap in
+            gap.mayContainDeliveryFrame && (tail == .damaged || gap.at < scan.lastIntactFrameEnd)
         }
         for message in messages.values.sorted(by: { ($0.offset, $0.accept.id) < ($1.offset, $1.accept.id) }) {
-            if message.unfinished == 0 { continue }
+            if message.unfinishedCount == 0 { continue }
             guard hasContent(message.accept) else {
                 report.unreadable.append(message.accept.id)
                 continue
             }
             var recipients = message.recipients.compactMap { $0 }
-            let (doubted, certainFrom) = (message.doubted, message.certainFrom(gaps))
+            let (doubted, certainFrom) = (message.uncertainRecipients, message.firstCertainOffset(gaps))
             for position in recipients.indices {
                 let index = recipients[position].index
-                recipients[position].isUncertain = doubted.contains(index) || message.lastSeen[Int(index)] < certainFrom
+                recipients[position].isUncertain =
+                    doubted.contains(index) || message.lastSeenOffsets[Int(index)] < certainFrom
             }
             report.messages.append(
                 SalvagedMessage(accept: message.accept, offset: message.offset, recipients: recipients))
@@ -147,8 +150,8 @@ package struct Salvage: Sendable {
         let indices = accept.recipients.indices.map { UInt32($0) }
         var message = Message(
             accept: accept, offset: offset, recipients: indices.map { SalvagedRecipient(index: $0) },
-            unfinished: indices.count, lastSeen: indices.map { _ in offset })
-        if accept.isUncertain { message.mayBeDelivered = Set(indices) }
+            unfinishedCount: indices.count, lastSeenOffsets: indices.map { _ in offset })
+        if accept.isUncertain { message.possiblyDeliveredRecipients = Set(indices) }
         messages[accept.id] = message
     }
 
@@ -176,10 +179,12 @@ package struct Salvage: Sendable {
             }
             return
         }
-        if outcome.attempt > 0 { messages[outcome.message]?.outcomes.insert(outcome.attempt) }
+        if outcome.attempt > 0 { messages[outcome.message]?.completedAttemptNumbers.insert(outcome.attempt) }
         for result in outcome.results {
-            if result.status == .unanswered { messages[outcome.message]?.mayBeDelivered.insert(result.recipient) }
-            if result.isKept { messages[outcome.message]?.kept.insert(result.recipient) }
+            if result.status == .unanswered {
+                messages[outcome.message]?.possiblyDeliveredRecipients.insert(result.recipient)
+            }
+            if result.isKeptForResend { messages[outcome.message]?.keptRecipients.insert(result.recipient) }
             update(outcome.message, [result.recipient], offset) { recipient in
                 guard !result.status.isFinal else { return recipient = nil }
                 recipient?.tries = result.tries
@@ -190,7 +195,7 @@ package struct Salvage: Sendable {
         }
     }
 
-    private mutating func carryOut(
+    private mutating func applyCommand(
         _ command: CommandRecord, _ offset: UInt64, _ change: (inout SalvagedRecipient?) -> Void
     ) {
         // Without the accept, a command does not show which recipients exist or are unfinished, so it is ignored.
@@ -202,9 +207,9 @@ package struct Salvage: Sendable {
     private mutating func stopKeeping(_ command: CommandRecord, isResent: Bool, _ offset: UInt64) {
         guard var message = messages.removeValue(forKey: command.message) else { return }
         for recipient in command.recipients where Int(recipient) < message.recipients.count {
-            guard message.kept.remove(recipient) != nil, isResent else { continue }
+            guard message.keptRecipients.remove(recipient) != nil, isResent else { continue }
             message.recipients[Int(recipient)] = SalvagedRecipient(index: recipient)
-            message.unfinished += 1
+            message.unfinishedCount += 1
         }
         messages[command.message] = message
         // Even if the `outcome` frame was lost to damage, a `discard` frame proves that the recipient was delivered.
@@ -221,12 +226,12 @@ package struct Salvage: Sendable {
                 message.recipients[index] != nil
             else { continue }
             change(&message.recipients[index])
-            if message.recipients[index] == nil { message.unfinished -= 1 }
-            message.lastSeen[index] = offset
+            if message.recipients[index] == nil { message.unfinishedCount -= 1 }
+            message.lastSeenOffsets[index] = offset
         }
-        guard message.unfinished > 0 || !message.kept.isEmpty else {
+        guard message.unfinishedCount > 0 || !message.keptRecipients.isEmpty else {
             finished.insert(id)
-            return punched.finished(message.accept.content)
+            return punched.markFinished(message.accept.content)
         }
         messages[id] = message
     }
@@ -234,7 +239,7 @@ package struct Salvage: Sendable {
     private func hasContent(_ accept: AcceptRecord) -> Bool {
         guard case .pieces(_, let pieces) = accept.content else { return true }
         return pieces.allSatisfy { piece in
-            guard let end = bodies[piece.offset] else { return false }
+            guard let end = bodyEndsByOffset[piece.offset] else { return false }
             return UInt64(piece.count) <= end - piece.offset
         }
     }
@@ -242,20 +247,21 @@ package struct Salvage: Sendable {
 
 extension Salvage.Message {
     /// The recipients whose final dot got no reply, or whose attempt has no outcome.
-    fileprivate var doubted: Set<UInt32> {
-        mayBeDelivered.union(attempts.filter { !outcomes.contains($0.number) }.flatMap(\.recipients))
+    fileprivate var uncertainRecipients: Set<UInt32> {
+        possiblyDeliveredRecipients.union(
+            attempts.filter { !completedAttemptNumbers.contains($0.number) }.flatMap(\.recipients))
     }
 
     /// A recipient is certain only if a frame at or after this offset shows it as unfinished, which proves that the damaged ranges
     /// hide no attempt or final result for it. `.max` if no frame can prove this.
-    fileprivate func certainFrom(_ gaps: [Damage]) -> UInt64 {
+    fileprivate func firstCertainOffset(_ gaps: [Damage]) -> UInt64 {
         gaps.filter { $0.at > offset }.map { hasAllAttempts(across: $0) ? $0.end : .max }.max() ?? 0
     }
 
     /// Whether the attempt numbers before and after the damage show that each attempt in between is accounted for.
     private func hasAllAttempts(across gap: Damage) -> Bool {
         guard let next = attempts.filter({ $0.offset >= gap.end }).map(\.number).min() else { return false }
-        let seen = Set(attempts.map(\.number)).union(outcomes)
+        let seen = Set(attempts.map(\.number)).union(completedAttemptNumbers)
         let last = attempts.filter { $0.offset < gap.at }.map(\.number).max() ?? 0
         return last < next && (last + 1..<next).allSatisfy { seen.contains($0) }
     }
@@ -273,12 +279,12 @@ extension RecipientResult.Status {
 extension Damage {
     /// A lower bound on the length of an attempt, outcome or cancel frame: header, message id and time. Today's frames
     /// have at least five more bytes, which later versions may omit.
-    private static let shortestEnd: UInt64 = 56
+    private static let minimumDeliveryFrameLength: UInt64 = 56
 
     /// Whether the damaged range could have held an attempt, or a frame that finished a recipient.
-    fileprivate var couldHoldAnEnd: Bool {
-        guard let kinds else { return end - at >= Damage.shortestEnd }
-        return kinds.contains { kind in
+    fileprivate var mayContainDeliveryFrame: Bool {
+        guard let lostFrameKinds else { return end - at >= Damage.minimumDeliveryFrameLength }
+        return lostFrameKinds.contains { kind in
             switch FrameKind(rawValue: kind) {
             case .attempt, .outcome, .cancel, nil: true
             default: false

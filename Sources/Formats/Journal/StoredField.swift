@@ -25,7 +25,7 @@ package enum StoredField: String, Sendable {
     /// The index of the first envelope recipient that is an archive copy. All later ones are archive copies too.
     case archive
 
-    package func with(_ value: String) -> [UInt8] { Array(" \(rawValue):\(value)".utf8) }
+    package func encodedField(_ value: String) -> [UInt8] { Array(" \(rawValue):\(value)".utf8) }
 
     package func values(in fields: [[UInt8]]) -> [String] {
         let name = rawValue.utf8
@@ -43,12 +43,12 @@ package enum StoredField: String, Sendable {
 extension StoredField {
     /// The fields that a backup or export includes, as `NAME:VALUE`, even those that this version does not know. `archive` is
     /// omitted, because it is an index into the envelope's recipients, which an import recomputes.
-    package static func exported(_ fields: [[UInt8]]) -> [String] {
+    package static func encodeForExport(_ fields: [[UInt8]]) -> [String] {
         fields.filter { $0.first == 0x20 && archive.values(in: [$0]).isEmpty }
             .map { String(decoding: $0.dropFirst(), as: UTF8.self) }
     }
 
-    package static func imported(_ fields: [String]) -> [[UInt8]] {
+    package static func decodeFromExport(_ fields: [String]) -> [[UInt8]] {
         fields.map { [0x20] + $0.utf8 }.filter { archive.values(in: [$0]).isEmpty }
     }
 
@@ -63,14 +63,15 @@ extension StoredField {
         var fields: [String]?
         _ = try scanJournal(
             journal, from: offset, epoch: header.epoch, length: offset + UInt64(header.frameLength), afterDamage: .stop,
-            read: read, frame: { if case .accept(let accept) = $0.record { fields = exported(accept.headerFields) } })
+            read: read,
+            frame: { if case .accept(let accept) = $0.record { fields = encodeForExport(accept.headerFields) } })
         return fields
     }
 }
 
 extension AcceptRecord {
     /// The number of recipients without the archive copies, which come last and are hidden from the sender.
-    package var ownRecipientCount: Int {
+    package var nonArchiveRecipientCount: Int {
         StoredField.archive.values(in: headerFields).first.flatMap { Int($0) }.map { max(0, $0) } ?? recipients.count
     }
 

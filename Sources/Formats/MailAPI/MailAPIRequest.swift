@@ -36,10 +36,10 @@ package struct MailAPIRequest: Sendable {
     }
 
     /// Whether the request has an `Idempotency-Key`, which the application chose and may reuse for another request.
-    package var hasChosenName: Bool { header("Idempotency-Key") != nil }
+    package var hasExplicitIdempotencyKey: Bool { header("Idempotency-Key") != nil }
 
     /// The key by which a retry of this request is recognised; nil if the request has none.
-    package func repeatKey(_ credentials: Credentials) throws(RequestError) -> String? {
+    package func idempotencyKey(_ credentials: Credentials) throws(RequestError) -> String? {
         if let key = header("Idempotency-Key") {
             guard (1...256).contains(key.utf8.count) else {
                 throw RequestError(.malformed, "Idempotency-Key", "expected 1 to 256 characters")
@@ -84,7 +84,7 @@ package struct MailAPIAnswer: Sendable {
     static func list(_ items: [JSON]) -> MailAPIAnswer { object(.list(items)) }
 
     /// Adds the error headers that all APIs have in common, such as `Retry-After`.
-    func with(_ error: RequestError, now: WallTime) -> MailAPIAnswer {
+    func addingErrorHeaders(_ error: RequestError, now: WallTime) -> MailAPIAnswer {
         var answer = self
         switch error.kind {
         case .tooFast(let seconds?):

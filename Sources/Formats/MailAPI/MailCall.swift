@@ -8,25 +8,25 @@ package struct MailCall: Sendable {
     private static let maximumFieldBytes = 32 << 20
     private static let maximumBytes = 2 << 30
     private static let maximumCopies = 10_000
-    /// The limit on processing work, in `MailRequest.steps`. A size limit is not enough: small copies can be costly to build, for
+    /// The limit on processing work, in `MailRequest.processingCost`. A size limit is not enough: small copies can be costly to build, for
     /// example if they replace many placeholders with empty text.
-    private static let maximumSteps = 1 << 28
+    private static let maximumProcessingCost = 1 << 28
 
     /// The messages in the order of the request, including the invalid ones.
     package private(set) var messages: [Result<MailRequest, RequestError>] = []
     /// True if the messages are sent all or none; false if each has its own result.
-    package let isWhole: Bool
+    package let isAllOrNothing: Bool
     /// The size of all messages, in bytes.
     package private(set) var size = 0
     /// The `Action` of a request to SES v1. The XML elements of the response are named after it.
-    var action = ""
+    var sesAction = ""
     private let maximumMessageSize: Int
-    package private(set) var recipients = 0
+    package private(set) var recipientCount = 0
     private var fieldBytes = 0
-    private var steps = 0
+    private var processingCost = 0
 
-    init(isWhole: Bool = true, maximumMessageSize: Int) {
-        self.isWhole = isWhole
+    init(isAllOrNothing: Bool = true, maximumMessageSize: Int) {
+        self.isAllOrNothing = isAllOrNothing
         self.maximumMessageSize = maximumMessageSize
     }
 
@@ -49,7 +49,7 @@ package struct MailCall: Sendable {
     ) throws(RequestError) {
         var mail = MailRequest()
         try mail.setRaw(
-            MessagePart(BodyFile(text: BodyText(body: content, range: content.all, form: .plain)), "message"))
+            MessagePart(BodyFile(text: BodyText(body: content, range: content.fullRange, form: .plain)), "message"))
         (mail.envelopeSender, mail.obeysProviderHeaders) = (sender, obeysProviderHeaders)
         mail.to = try recipients.map { address throws(RequestError) in
             try Mailbox(address: address.description, "RCPT")
@@ -69,9 +69,9 @@ package struct MailCall: Sendable {
         return []
     }
 
-    package var copies: Int {
+    package var copyCount: Int {
         messages.reduce(0) { count, message in
-            guard case .success(let mail) = message, mail.plan != nil else { return count + 1 }
+            guard case .success(let mail) = message, mail.trackingPlan != nil else { return count + 1 }
             return count + mail.recipients.count
         }
     }
@@ -85,24 +85,24 @@ package struct MailCall: Sendable {
             do throws(RequestError) {
                 try mail.planTracking(defaults)
                 messages[index] = .success(mail)
-                let further = mail.plan == nil ? 0 : mail.recipients.count - 1
-                (size, steps) = (size + mail.size * further, steps + mail.steps * further)
+                let further = mail.trackingPlan == nil ? 0 : mail.recipients.count - 1
+                (size, processingCost) = (size + mail.size * further, processingCost + mail.processingCost * further)
             } catch {
-                if isWhole { throw error }
+                if isAllOrNothing { throw error }
                 messages[index] = .failure(error)
             }
         }
-        guard copies <= MailCall.maximumCopies, size <= MailCall.maximumBytes else {
+        guard copyCount <= MailCall.maximumCopies, size <= MailCall.maximumBytes else {
             throw RequestError(
                 .tooLarge,
-                "with a tracked copy for each recipient, there would be \(copies) messages of \(size) bytes in all, which is "
+                "with a tracked copy for each recipient, there would be \(copyCount) messages of \(size) bytes in all, which is "
                     + "more than \(MailCall.maximumCopies) messages or \(MailCall.maximumBytes) bytes: "
                     + "send to fewer recipients at once")
         }
         try checkTotals()
     }
 
-    /// Reads and checks the next message. An invalid one fails the request if `isWhole`, or else only its own entry.
+    /// Reads and checks the next message. An invalid one fails the request if `isAllOrNothing`, or else only its own entry.
     mutating func add(_ read: () throws(RequestError) -> MailRequest) throws(RequestError) {
         let result = Result { () throws(RequestError) in
             var mail = try read()
@@ -112,21 +112,21 @@ package struct MailCall: Sendable {
             try mail.check(maximumSize: maximumMessageSize)
             return mail
         }
-        if isWhole, case .failure(let error) = result { throw error }
+        if isAllOrNothing, case .failure(let error) = result { throw error }
         messages.append(result)
         guard case .success(let mail) = result else { return }
-        recipients += mail.to.count + mail.cc.count + mail.bcc.count
+        recipientCount += mail.to.count + mail.cc.count + mail.bcc.count
         fieldBytes += mail.fieldBytes
         size += mail.size
-        steps += mail.steps
+        processingCost += mail.processingCost
         try checkTotals()
     }
 
     private func checkTotals() throws(RequestError) {
         for (amount, limit, unit) in [
-            (recipients, MailCall.maximumRecipients, "recipients"), (size, MailCall.maximumBytes, "bytes"),
+            (recipientCount, MailCall.maximumRecipients, "recipients"), (size, MailCall.maximumBytes, "bytes"),
             (fieldBytes, MailCall.maximumFieldBytes, "bytes of header fields, labels and variables"),
-            (steps, MailCall.maximumSteps, "steps of decoding and substitution"),
+            (processingCost, MailCall.maximumProcessingCost, "steps of decoding and substitution"),
         ] where amount > limit {
             throw RequestError(
                 .tooLarge, "the messages have more than \(limit) \(unit) together: send fewer per request")
@@ -151,7 +151,7 @@ package struct AcceptedMail: Codable, Hashable, Sendable {
     }
 
     package init(testOf mail: MailRequest, suppressed: [String] = []) {
-        self.init(id: "test", messageID: "<test@baton>", to: mail.toText, suppressed: suppressed)
+        self.init(id: "test", messageID: "<test@baton>", to: mail.toHeaderText, suppressed: suppressed)
     }
 
     /// The id as a UUID. A test message gets a UUID that belongs to no real message.
@@ -171,7 +171,9 @@ package protocol MailAPI: Sendable {
 
 extension MailAPI {
     /// The error response, with the headers that all APIs have in common.
-    package func answer(_ error: RequestError, now: WallTime) -> MailAPIAnswer { answer(error).with(error, now: now) }
+    package func answer(_ error: RequestError, now: WallTime) -> MailAPIAnswer {
+        answer(error).addingErrorHeaders(error, now: now)
+    }
 }
 
 package enum MailAPIs {

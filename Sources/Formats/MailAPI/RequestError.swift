@@ -60,7 +60,7 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
         "unsubscribe links need tracking.url in the configuration and a finalized cluster (baton cluster finalize)"
 
     /// The error text, prefixed with the field.
-    package var sentence: String { field.map { "\($0): \(text)" } ?? text }
+    package var textWithField: String { field.map { "\($0): \(text)" } ?? text }
 
     /// The standard HTTP status (RFC 9110 §15), for APIs that have no codes of their own.
     package var status: Int {

@@ -4,7 +4,7 @@ internal import SMTP
 /// AWS Signature Version 4 of a request, as Amazon's SDKs make it for SES.
 package struct RequestSignature: Hashable, Sendable {
     /// How far the client's clock may differ from this node's.
-    private static let tolerance = Duration.minutes(15)
+    private static let maximumClockSkew = Duration.minutes(15)
 
     package let keyID: String
     /// The credential scope, such as `20261221/eu-west-1/ses/aws4_request`.
@@ -49,7 +49,7 @@ package struct RequestSignature: Hashable, Sendable {
         try checkTime(date, now: request.time)
         var hash = SHA256()
         if request.compressedBodyHash == nil {
-            let text = BodyText(body: request.body, range: request.body.all, form: .plain)
+            let text = BodyText(body: request.body, range: request.body.fullRange, form: .plain)
             MessagePart.read(BodyFile(text: text)) { hash.update($0) }
         }
         let body = hexadecimal(request.compressedBodyHash ?? hash.finish())
@@ -84,7 +84,7 @@ package struct RequestSignature: Hashable, Sendable {
                     "\(part(0..<4))-\(part(4..<6))-\(part(6..<8))T\(part(9..<11)):\(part(11..<13)):\(part(13..<15))Z"),
             scope.hasPrefix(part(0..<8))
         else { throw RequestError(.wrongSignature, "X-Amz-Date", "expected a time such as 20261221T135221Z") }
-        guard now - time <= RequestSignature.tolerance, time - now <= RequestSignature.tolerance else {
+        guard now - time <= RequestSignature.maximumClockSkew, time - now <= RequestSignature.maximumClockSkew else {
             throw RequestError(.wrongSignature, "X-Amz-Date", "Signature expired: \(date) is more than 15 minutes off")
         }
     }

@@ -11,7 +11,7 @@ package enum TestFlag {
         }
     }
 
-    static func resembles(_ name: String) -> Bool {
+    static func resemblesFlagName(_ name: String) -> Bool {
         let letters = name.lowercased().filter(\.isLetter)
         return ["test", "otest", "istest", "testing"].contains(letters)
             || ["testmod", "sandbox", "dryrun", "dropmessage"].contains(where: letters.contains)

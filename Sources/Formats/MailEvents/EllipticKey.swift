@@ -7,7 +7,7 @@ final class EllipticKey {
 
     private init(_ key: OpaquePointer) { self.key = key }
 
-    /// Parses a private key in the format of `privateText`.
+    /// Parses a private key in the format of `privateKeyBase64`.
     convenience init?(_ text: String) {
         // OpenSSL advances the pointer, but reads no more than `bytes.count`.
         let key = Base64.decode(Array(text.utf8))?.withUnsafeBufferPointer { bytes -> OpaquePointer? in
@@ -31,8 +31,8 @@ final class EllipticKey {
     }
 
     /// The private and the public key, as base64-encoded DER.
-    var privateText: String { text { i2d_PrivateKey(key, $0) } }
-    var publicText: String { text { i2d_PUBKEY(key, $0) } }
+    var privateKeyBase64: String { base64DER { i2d_PrivateKey(key, $0) } }
+    var publicKeyBase64: String { base64DER { i2d_PUBKEY(key, $0) } }
 
     /// The signature as base64-encoded DER; empty if OpenSSL fails.
     func signature(of message: [UInt8]) -> String {
@@ -45,7 +45,7 @@ final class EllipticKey {
         return String(decoding: Base64.encode(Array(signature.prefix(count))), as: UTF8.self)
     }
 
-    private func text(_ encode: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> String {
+    private func base64DER(_ encode: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> String {
         // Without a buffer, OpenSSL returns the size that it needs.
         var bytes = [UInt8](repeating: 0, count: Int(max(0, encode(nil))))
         bytes.withUnsafeMutableBufferPointer { buffer in

@@ -5,7 +5,7 @@ package struct EventBatch: Sendable {
     private static let format: UInt8 = 1
 
     private var writer = ByteWriter()
-    private var messages: [MessageFacts: Int] = [:]
+    private var messageIndices: [MessageFacts: Int] = [:]
     package private(set) var events: [MailEvent] = []
 
     package init(_ events: [MailEvent] = []) {
@@ -19,18 +19,18 @@ package struct EventBatch: Sendable {
     package var isFull: Bool { events.count >= 1000 || writer.bytes.count >= 256 << 10 }
 
     package mutating func append(_ event: MailEvent) {
-        let known = messages[event.message]
-        writer.writeVariable(UInt64(known ?? messages.count))
+        let known = messageIndices[event.message]
+        writer.writeVarint(UInt64(known ?? messageIndices.count))
         if known == nil {
-            messages[event.message] = messages.count
+            messageIndices[event.message] = messageIndices.count
             write(event.message)
         }
         for number in [UInt64(clamping: event.time.milliseconds), event.serial, UInt64(clamping: event.code)] {
-            writer.writeVariable(number)
+            writer.writeVarint(number)
         }
         var texts = [
             event.kind.rawValue, event.cause.rawValue, event.recipient, event.upstream, event.enhanced, event.reply,
-            event.detail, event.userAgent, event.client, event.machine,
+            event.detail, event.userAgent, event.client, event.botKind,
         ]
         if let report = event.report {
             texts += [report.kind, "\(report.time.milliseconds)", report.source, report.host, report.node]
@@ -54,7 +54,7 @@ package struct EventBatch: Sendable {
 
     /// Writes a list with its length, so that a later version can append items.
     private mutating func write(_ texts: [String]) {
-        writer.writeVariable(UInt64(texts.count))
+        writer.writeVarint(UInt64(texts.count))
         for text in texts { writer.writeString(text) }
     }
 
@@ -63,9 +63,9 @@ package struct EventBatch: Sendable {
         guard try reader.read(UInt8.self) == format else { throw MalformedBytes("unknown format of events") }
         var (messages, events) = ([MessageFacts](), [MailEvent]())
         while !reader.isAtEnd {
-            let index = Int(clamping: try reader.readVariable())
+            let index = Int(clamping: try reader.readVarint())
             if index == messages.count { messages.append(try readFacts(&reader)) }
-            let (time, serial, code) = try (reader.readVariable(), reader.readVariable(), reader.readVariable())
+            let (time, serial, code) = try (reader.readVarint(), reader.readVarint(), reader.readVarint())
             let texts = try readTexts(&reader, atLeast: 10)
             guard index < messages.count, time < 1 << 47, let kind = MailEvent.Kind(rawValue: texts[0]) else {
                 throw MalformedBytes("invalid event")
@@ -74,7 +74,7 @@ package struct EventBatch: Sendable {
                 kind, of: messages[index], to: texts[2], at: WallTime(milliseconds: Int64(time)), serial: serial)
             (event.cause, event.code) = (MailEvent.Cause(rawValue: texts[1]) ?? .none, Int(clamping: code))
             (event.upstream, event.enhanced, event.reply, event.detail) = (texts[3], texts[4], texts[5], texts[6])
-            (event.userAgent, event.client, event.machine) = (texts[7], texts[8], texts[9])
+            (event.userAgent, event.client, event.botKind) = (texts[7], texts[8], texts[9])
             if texts.count >= 16, let time = Int64(texts[11]) {
                 var report = MailEvent.Report(kind: texts[10], at: WallTime(milliseconds: time))
                 (report.source, report.host, report.node) = (texts[12], texts[13], texts[14])
@@ -106,7 +106,7 @@ package struct EventBatch: Sendable {
     private static func readTexts(_ reader: inout ByteReader, atLeast minimum: UInt64 = 0) throws(MalformedBytes)
         -> [String]
     {
-        let count = try reader.readVariable()
+        let count = try reader.readVarint()
         guard count >= minimum, count <= reader.remaining else { throw MalformedBytes("invalid length of a list") }
         var texts: [String] = []
         texts.reserveCapacity(Int(count))

@@ -3,17 +3,17 @@ package import Primitives
 /// Renders an event in Baton's own format and in those of the providers. Nil means that the provider has no such event.
 extension MailEvent {
     private var isFailure: Bool { kind == .deferred || kind == .bounced || kind == .suppressed }
-    private var isVisit: Bool { kind == .opened || kind == .clicked }
+    private var isOpenOrClick: Bool { kind == .opened || kind == .clicked }
     private var isSubscription: Bool { kind == .unsubscribed || kind == .resubscribed }
     private var link: JSON { kind == .clicked ? .text(detail) : .absent }
-    private var isUnattended: Bool { machine == "apple" || machine == "scanner" }
+    private var isMachineGenerated: Bool { botKind == "apple" || botKind == "scanner" }
     /// The enhanced status code of a failure. Without one, "other undefined status" of the reply's class (RFC 3463 §3.1).
     private var status: String {
         !enhanced.isEmpty ? enhanced : code / 100 == 4 || kind == .deferred ? "4.0.0" : "5.0.0"
     }
     private var timestamp: JSON { .text(time.rfc3339) }
 
-    package var standard: JSON {
+    package var standardPayload: JSON {
         let data = JSON.object([
             "eventId": .text(id), "id": .text(message.id.description), "requestId": .text(message.request.description),
             "messageId": .optional(message.messageID), "user": .optional(message.user),
@@ -22,7 +22,7 @@ extension MailEvent {
             "list": .optional(isSubscription ? detail : message.list), "cause": .optional(cause.rawValue),
             "upstream": .optional(upstream), "reply": .optional(replyLine), "url": link,
             "userAgent": .optional(userAgent),
-            "ip": .optional(client), "machine": .optional(machine),
+            "ip": .optional(client), "machine": .optional(botKind),
         ])
         return .object(["type": .text("email." + kind.rawValue), "timestamp": timestamp, "data": data])
     }
@@ -34,7 +34,7 @@ extension MailEvent {
         "status", "type", "bounce_classification", "url", "useragent", "ip", "sg_machine_open", "asm_group_id",
     ]
 
-    var sendGrid: JSON {
+    var sendGridPayload: JSON {
         let name =
             switch kind {
             case .accepted, .relayed, .cancelled, .restored: "processed"
@@ -52,7 +52,7 @@ extension MailEvent {
             "sg_event_id": .text(id), "sg_message_id": .text("\(message.request).\(message.id)"),
             "smtp-id": .optional(message.messageID), "category": .texts(message.tags), "url": link,
             "useragent": .optional(userAgent), "ip": .optional(client),
-            "sg_machine_open": kind == .opened ? .flag(isUnattended) : .absent,
+            "sg_machine_open": kind == .opened ? .flag(isMachineGenerated) : .absent,
             "asm_group_id": Int(message.list).map { .number($0) } ?? .absent,
         ])
         let arguments = message.metadata.filter { !Self.sendGridKeys.contains($0.name) }
@@ -89,7 +89,7 @@ extension MailEvent {
         return id.removing(prefix: "\(message.id)@").map { "\(message.request)@\($0)" } ?? id
     }
 
-    package var mailgun: JSON? {
+    package var mailgunPayload: JSON? {
         guard let mailgunName else { return nil }
         // Ghost (the publishing platform) stops mailing an address when it sees Mailgun's own codes 605 and 607.
         let (reason, number): (String, Int) =
@@ -106,7 +106,7 @@ extension MailEvent {
             "code": .number(number), "message": .text(replyLine), "description": .text(reply),
             "enhanced-code": .optional(enhanced),
         ])
-        let bot = machine == "proxy" ? "gmail" : machine == "scanner" ? "generic" : machine
+        let bot = botKind == "proxy" ? "gmail" : botKind == "scanner" ? "generic" : botKind
         let fraction = String(1000 + time.milliseconds % 1000).dropFirst()
         return .object([
             "event": .text(mailgunName), "id": .text(id),
@@ -117,13 +117,13 @@ extension MailEvent {
                 : .object(["headers": .object(["message-id": .text(mailgunMessageID), "to": .text(recipient)])]),
             "severity": .optional(mailgunSeverity ?? ""), "reason": .optional(reason),
             "delivery-status": isFailure || kind == .delivered ? status : .absent, "url": link, "ip": .optional(client),
-            "client-info": isVisit ? .object(["user-agent": .text(userAgent), "bot": .text(bot)]) : .absent,
+            "client-info": isOpenOrClick ? .object(["user-agent": .text(userAgent), "bot": .text(bot)]) : .absent,
         ])
     }
 
     // MARK: Postmark
 
-    var postmark: JSON? {
+    var postmarkPayload: JSON? {
         let own: JSON
         switch kind {
         case .suppressed where !upstream.isEmpty: own = postmarkBounce("SoftBounce", code: 4096)
@@ -190,7 +190,7 @@ extension MailEvent {
 
     private var bounceType: JSON { .text(cause == .soft || cause == .expired ? "Transient" : "Permanent") }
 
-    var resend: JSON? {
+    var resendPayload: JSON? {
         let name: String
         var own = JSON.absent
         switch kind {
@@ -225,7 +225,7 @@ extension MailEvent {
     }
 
     /// The SES event, without the SNS notification around it.
-    var ses: JSON {
+    var sesPayload: JSON {
         let person = JSON.object(["emailAddress": .text(recipient)])
         let failed = JSON.list([
             person.merging(.object(["status": .text(status), "diagnosticCode": .text(replyLine)]))

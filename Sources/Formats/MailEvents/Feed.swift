@@ -24,7 +24,7 @@ package struct FeedPosition: Codable, Hashable, Sendable, CustomStringConvertibl
             separator: "-")
     }
 
-    package func isOn(_ name: String) -> Bool { node == FeedPosition.checksum(of: name) }
+    package func isOnNode(_ name: String) -> Bool { node == FeedPosition.checksum(of: name) }
 
     private static func checksum(of name: String) -> UInt32 {
         var checksum = CRC32C()

@@ -28,7 +28,9 @@ package struct AcceptedMessage: Sendable {
         facts.metadata += headers.flatMap(\.metadataInField)
         if echoed > .metadata { facts.headers = headers }
         self.facts = facts
-        recipients = accept.recipients.prefix(accept.ownRecipientCount).map { String(decoding: $0, as: UTF8.self) }
+        recipients = accept.recipients.prefix(accept.nonArchiveRecipientCount).map {
+            String(decoding: $0, as: UTF8.self)
+        }
     }
 
     private static func headers(in start: [UInt8], _ echoed: EchoedHeaders) -> [MessageFacts.Pair] {

@@ -60,7 +60,7 @@ package struct MessageFacts: Hashable, Sendable {
     package var list = ""
     package var tags: [String] = []
     package var metadata: [Pair] = []
-    /// The header fields that a webhook's format needs. For a test message, the data that `describeTest` stores.
+    /// The header fields that a webhook's format needs. For a test message, the data that `markAsTestMessage` stores.
     package var headers: [Pair] = []
 
     package init(_ id: MessageID, user: String, flags: Flags = []) {
@@ -126,15 +126,15 @@ package struct MailEvent: Hashable, Sendable {
     /// The IP address that opened or clicked; empty unless `tracking.storeAddresses` is set.
     package var client = ""
     /// The kind of automated visitor: `apple`, `proxy` or `scanner`. Empty for a person.
-    package var machine = ""
-    @Rare package var report: Report? = nil
+    package var botKind = ""
+    @BoxedOptional package var report: Report? = nil
 
     package init(_ kind: Kind, of message: MessageFacts, to recipient: String, at time: WallTime, serial: UInt64 = 0) {
         (self.kind, self.message, self.recipient, self.time, self.serial) = (kind, message, recipient, time, serial)
     }
 
     /// An image proxy counts as a person, because it fetches the pixel only when someone opens the message.
-    package var isByPerson: Bool { machine.isEmpty || machine == "proxy" }
+    package var isByPerson: Bool { botKind.isEmpty || botKind == "proxy" }
 
     /// The event's id: 32 hexadecimal digits, the same on every node and in every attempt to deliver the event.
     package var id: String { hexadecimal(Array(digest.prefix(16))) }

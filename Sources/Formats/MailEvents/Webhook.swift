@@ -98,7 +98,7 @@ package struct Webhook: Codable, Hashable, Sendable {
         switch format {
         case .standard, .resend: "whsec_" + String(decoding: Base64.encode(random), as: UTF8.self)
         case .mailgun: hexadecimal(random)
-        case .sendgrid: EllipticKey.generate()?.privateText ?? ""
+        case .sendgrid: EllipticKey.generate()?.privateKeyBase64 ?? ""
         case .postmark, .ses: ""
         }
     }
@@ -115,7 +115,7 @@ package struct Webhook: Codable, Hashable, Sendable {
     }
 
     /// The key with which the receiver verifies requests; empty in formats without a signature.
-    package var verificationKey: String { format == .sendgrid ? EllipticKey(secret)?.publicText ?? "" : secret }
+    package var verificationKey: String { format == .sendgrid ? EllipticKey(secret)?.publicKeyBase64 ?? "" : secret }
 
     static func hmacKey(_ secret: String) -> [UInt8] {
         secret.removing(prefix: "whsec_").flatMap { Base64.decode(Array($0.utf8)) } ?? []

@@ -19,18 +19,18 @@ package struct WebhookRequest: Sendable {
         }
         switch webhook.format {
         case .standard where webhook.batch > 1:
-            let items = list(\.standard)
+            let items = list(\.standardPayload)
             body =
                 JSON.object(["type": .text("email.batch"), "timestamp": .text(event.time.rfc3339), "data": items]).bytes
             sign(as: "webhook", id: hexadecimal(Array(SHA256.hash(body).prefix(16))), webhook, now)
         case .standard:
-            body = event.standard.bytes
+            body = event.standardPayload.bytes
             sign(as: "webhook", id: event.id, webhook, now)
         case .resend:
-            body = event.resend?.bytes ?? []
+            body = event.resendPayload?.bytes ?? []
             sign(as: "svix", id: event.id, webhook, now)
         case .sendgrid:
-            body = list(\.sendGrid).bytes
+            body = list(\.sendGridPayload).bytes
             let signature = EllipticKey(webhook.secret)?.signature(of: Array(timestamp.utf8) + body) ?? ""
             headers.append("X-Twilio-Email-Event-Webhook-Timestamp: \(timestamp)")
             headers.append("X-Twilio-Email-Event-Webhook-Signature: \(signature)")
@@ -41,14 +41,14 @@ package struct WebhookRequest: Sendable {
             let signature = JSON.object([
                 "timestamp": .text(timestamp), "token": .text(token), "signature": .text(hexadecimal(hash)),
             ])
-            body = JSON.object(["signature": signature, "event-data": event.mailgun ?? .absent]).bytes
-        case .postmark: body = event.postmark?.bytes ?? []
+            body = JSON.object(["signature": signature, "event-data": event.mailgunPayload ?? .absent]).bytes
+        case .postmark: body = event.postmarkPayload?.bytes ?? []
         case .ses:
             let id = event.id
             let notification = JSON.object([
                 "Type": .text("Notification"), "MessageId": .text(id), "Timestamp": .text(event.time.rfc3339),
                 "TopicArn": .text("arn:aws:sns:us-east-1:000000000000:\(webhook.name)"),
-                "Message": .text(String(decoding: event.ses.bytes, as: UTF8.self)),
+                "Message": .text(String(decoding: event.sesPayload.bytes, as: UTF8.self)),
             ])
             body = notification.bytes
             headers = [

@@ -6,10 +6,10 @@ internal import Primitives
 package struct Address: Hashable, Sendable, CustomStringConvertible {
     /// UTF-8. The case of the domain is preserved.
     package let bytes: [UInt8]
-    // The storage for `at`. It has only 32 bits to save memory, because a long queue holds a million addresses.
+    // The storage for `atSignPosition`. It has only 32 bits to save memory, because a long queue holds a million addresses.
     private let atSignIndex: UInt32
     /// The index of the `@` before the domain; `bytes.count` for a bare `postmaster`.
-    package var at: Int { Int(atSignIndex) }
+    package var atSignPosition: Int { Int(atSignIndex) }
 
     /// Creates an address without validation, for bytes that were parsed before, as in a journal. The domain follows the last `@`.
     package init(parsed bytes: [UInt8]) {
@@ -19,14 +19,14 @@ package struct Address: Hashable, Sendable, CustomStringConvertible {
 
     init(_ found: PathScanner.Mailbox, in line: UnsafeRawBufferPointer) {
         bytes = Array(copying: line[found.range])
-        atSignIndex = UInt32(found.at - found.range.lowerBound)
+        atSignIndex = UInt32(found.atSignIndex - found.range.lowerBound)
     }
 
     /// 'The reserved mailbox name "postmaster" may be used without domain qualification' (RFC 5321 §4.1.1.3).
     var isBarePostmaster: Bool { bytes.count == 10 && bytes.withUnsafeBytes { hasWord("POSTMASTER", in: $0, at: 0) } }
-    package var localPart: ArraySlice<UInt8> { bytes[..<at] }
-    package var domain: ArraySlice<UInt8> { at < bytes.count ? bytes[(at + 1)...] : [] }
-    package var hasDomain: Bool { at + 1 < bytes.count }
+    package var localPart: ArraySlice<UInt8> { bytes[..<atSignPosition] }
+    package var domain: ArraySlice<UInt8> { atSignPosition < bytes.count ? bytes[(atSignPosition + 1)...] : [] }
+    package var hasDomain: Bool { atSignPosition + 1 < bytes.count }
     /// The domain in lower case ASCII, for comparison.
     package var domainKey: String { String(lowercasing: domain) }
     package var description: String { String(decoding: bytes, as: UTF8.self) }
@@ -38,7 +38,7 @@ package struct Address: Hashable, Sendable, CustomStringConvertible {
         guard isInternationalized, domain.contains(where: { $0 >= 0x80 }),
             let ascii = asciiDomain(String(decoding: domain, as: UTF8.self))
         else { return self }
-        return Address(parsed: Array(bytes[...at]) + ascii.utf8)
+        return Address(parsed: Array(bytes[...atSignPosition]) + ascii.utf8)
     }
 }
 
@@ -80,16 +80,18 @@ extension Address {
 
     /// Compares local parts case-sensitively and domains case-insensitively (RFC 5321 §2.4).
     func isSameMailbox(as other: Address) -> Bool {
-        guard bytes.count == other.bytes.count, at == other.at else { return false }
-        for index in 0..<at where bytes[index] != other.bytes[index] { return false }
-        for index in at..<bytes.count where lowercased(bytes[index]) != lowercased(other.bytes[index]) { return false }
+        guard bytes.count == other.bytes.count, atSignPosition == other.atSignPosition else { return false }
+        for index in 0..<atSignPosition where bytes[index] != other.bytes[index] { return false }
+        for index in atSignPosition..<bytes.count where lowercased(bytes[index]) != lowercased(other.bytes[index]) {
+            return false
+        }
         return true
     }
 
     /// A key for sets of mailboxes: equal for two addresses exactly when `isSameMailbox` is true.
     var mailboxKey: [UInt8] {
         var key = bytes
-        for index in at..<key.count { key[index] = lowercased(key[index]) }
+        for index in atSignPosition..<key.count { key[index] = lowercased(key[index]) }
         return key
     }
 }

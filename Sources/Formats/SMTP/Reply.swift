@@ -88,18 +88,18 @@ extension Reply {
     /// Whether this reply to RCPT means that the transaction is full (RFC 5321 §4.5.3.1.10, which says to treat 552 as 452). Both
     /// codes can also mean a full disk or mailbox, which only the enhanced code can distinguish.
     package var saysTooManyRecipients: Bool {
-        countsRecipients || enhanced == nil && (code == 452 || code == 552)
+        rejectsRecipientCount || enhanced == nil && (code == 452 || code == 552)
     }
 
     /// Whether the reply rejects the number of recipients, at any stage: by enhanced code X.5.3 (RFC 3463 §3.6), or in
     /// its text, as SES does after DATA (`554 Transaction failed: Recipient count exceeds 50`).
-    package var countsRecipients: Bool {
+    package var rejectsRecipientCount: Bool {
         guard code >= 400 else { return false }
         if let enhanced, enhanced.subject == 5, enhanced.detail == 3 { return true }
-        return Self.countWords.contains { text.contains(words: $0) }
+        return Self.recipientLimitPhrases.contains { text.contains(words: $0) }
     }
 
-    private static let countWords = [
+    private static let recipientLimitPhrases = [
         "recipient count exceeds", "too many recipients", "number of recipients exceeds",
         "maximum number of recipients",
     ].map { Array($0.utf8) }

@@ -44,7 +44,7 @@ enum Helper: String, CaseIterable, Sendable {
     }
 
     private static func named(_ word: Expression) -> Helper? {
-        if case .path(let path) = word { path.word.flatMap(Helper.init) } else { nil }
+        if case .path(let path) = word { path.simpleName.flatMap(Helper.init) } else { nil }
     }
 
     /// Evaluates the helper. For a block, a truthy result renders the block's body, and a falsy one its `{{else}}` part.

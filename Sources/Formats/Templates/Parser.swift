@@ -9,13 +9,13 @@ struct Parser {
         // Unlike Handlebars, Postmark does not remove a line that holds only a block tag.
         tokens.stripWhitespace(removesLines: dialect != .postmark)
         var parser = Parser(source: source, tokens: tokens[...])
-        let (program, end) = try parser.program(depth: 0)
+        let (program, end) = try parser.parseProgram(depth: 0)
         if let end { throw parser.error("no block is open here", end) }
         return program
     }
 
     /// Parses up to the next `{{else}}` or closing tag, and returns that tag too; nil at the end of the template.
-    private mutating func program(depth: Int) throws(TemplateError) -> (Program, end: Tag?) {
+    private mutating func parseProgram(depth: Int) throws(TemplateError) -> (Program, end: Tag?) {
         var program = Program()
         while let token = tokens.popFirst() {
             guard case .tag(let tag) = token else {
@@ -30,38 +30,39 @@ struct Parser {
             case .value, .raw:
                 program.nodes.append(
                     .value(try expression(tag, isBlock: false), isRaw: tag.kind == .raw, fallback: tag.fallback))
-            case .open, .openInverse: program.nodes.append(try block(tag, openedBy: tag, depth: depth + 1))
+            case .open, .openInverse: program.nodes.append(try parseBlock(tag, openedBy: tag, depth: depth + 1))
             case .partial: program.nodes.append(.partial(try partial(tag, block: nil)))
             case .openPartial:
-                program.nodes.append(.partial(try partial(tag, block: try body(of: tag, depth: depth + 1))))
+                program.nodes.append(.partial(try partial(tag, block: try parseBody(of: tag, depth: depth + 1))))
             case .openInline:
-                guard tag.words.count == 2, tag.name == "inline", case .literal(let name) = tag.words[1] else {
+                guard tag.expressions.count == 2, tag.name == "inline", case .literal(let name) = tag.expressions[1]
+                else {
                     throw error("expected {{#*inline \"NAME\"}}; other decorators are not supported", tag)
                 }
-                program.partials[name.text] = try body(of: tag, depth: depth + 1)
+                program.partials[name.text] = try parseBody(of: tag, depth: depth + 1)
             }
         }
         return (program, nil)
     }
 
-    private mutating func nested(in tag: Tag, depth: Int) throws(TemplateError) -> (Program, end: Tag?) {
+    private mutating func parseNested(in tag: Tag, depth: Int) throws(TemplateError) -> (Program, end: Tag?) {
         guard depth <= Scanner.maximumDepth else {
             throw error("more than \(Scanner.maximumDepth) nested blocks, counting each {{else if}}", tag)
         }
-        return try program(depth: depth)
+        return try parseProgram(depth: depth)
     }
 
     /// - Parameter opening: The tag that the closing tag must match. In an `{{else if}}` chain it is the chain's first tag.
-    private mutating func block(_ tag: Tag, openedBy opening: Tag, depth: Int) throws(TemplateError) -> Node {
+    private mutating func parseBlock(_ tag: Tag, openedBy opening: Tag, depth: Int) throws(TemplateError) -> Node {
         let head = try expression(tag, isBlock: true)
-        var (program, end) = try nested(in: tag, depth: depth)
+        var (program, end) = try parseNested(in: tag, depth: depth)
         program.parameters = tag.parameters
         var inverse = Program()
         if let otherwise = end, otherwise.kind == .otherwise {
-            if otherwise.words.isEmpty {
-                inverse = try body(of: opening, depth: depth)
+            if otherwise.expressions.isEmpty {
+                inverse = try parseBody(of: opening, depth: depth)
             } else {
-                inverse.nodes = [try block(otherwise, openedBy: opening, depth: depth + 1)]
+                inverse.nodes = [try parseBlock(otherwise, openedBy: opening, depth: depth + 1)]
             }
         } else {
             try check(end, closes: opening)
@@ -70,36 +71,37 @@ struct Parser {
             ? .block(head, inverse, inverse: program) : .block(head, program, inverse: inverse)
     }
 
-    private mutating func body(of opening: Tag, depth: Int) throws(TemplateError) -> Program {
-        let (program, end) = try nested(in: opening, depth: depth)
+    private mutating func parseBody(of opening: Tag, depth: Int) throws(TemplateError) -> Program {
+        let (program, end) = try parseNested(in: opening, depth: depth)
         try check(end, closes: opening)
         return program
     }
 
     private func check(_ end: Tag?, closes opening: Tag) throws(TemplateError) {
         guard let end else { throw error("the block has no {{/\(opening.name)}}", opening) }
-        guard end.kind == .close, end.words.count == 1, end.name == opening.name else {
+        guard end.kind == .close, end.expressions.count == 1, end.name == opening.name else {
             throw error("expected {{/\(opening.name)}}", end)
         }
     }
 
     private func partial(_ tag: Tag, block: Program?) throws(TemplateError) -> Partial {
-        guard tag.words.count <= 2 else { throw error("a partial takes at most one context", tag) }
-        let name: Expression = if case .call = tag.words[0] { tag.words[0] } else { .literal(.text(tag.name)) }
+        guard tag.expressions.count <= 2 else { throw error("a partial takes at most one context", tag) }
+        let name: Expression =
+            if case .call = tag.expressions[0] { tag.expressions[0] } else { .literal(.text(tag.name)) }
         return Partial(
-            name: name, context: tag.words.dropFirst().first, options: tag.options,
+            name: name, context: tag.expressions.dropFirst().first, options: tag.options,
             indent: block == nil ? tag.indent : [],
             block: block)
     }
 
     private func expression(_ tag: Tag, isBlock: Bool) throws(TemplateError) -> Expression {
         let isHelper = isBlock && Helper(rawValue: tag.name)?.needsBlock == true
-        if tag.words.count == 1, tag.options.isEmpty, !isHelper {
+        if tag.expressions.count == 1, tag.options.isEmpty, !isHelper {
             // A literal alone in a tag, such as `{{"first name"}}` or `{{404}}`, is the name of a variable, not a value.
-            guard case .literal = tag.words[0] else { return tag.words[0] }
+            guard case .literal = tag.expressions[0] else { return tag.expressions[0] }
             return .path(Path(name: tag.name))
         }
-        do { return try Helper.call(tag.words, tag.options, isBlock: isBlock) } catch {
+        do { return try Helper.call(tag.expressions, tag.options, isBlock: isBlock) } catch {
             throw self.error(error.text, tag)
         }
     }
@@ -109,8 +111,8 @@ struct Parser {
 
 extension Tag {
     fileprivate var name: String {
-        switch words.first {
-        case .path(let path): path.word ?? path.text
+        switch expressions.first {
+        case .path(let path): path.simpleName ?? path.text
         case .literal(.null): "null"
         case .literal(let value): value.text
         case .call, nil: ""

@@ -3,7 +3,7 @@ internal import Primitives
 /// Renders the parts of one message, within limits on its work and its size.
 struct Renderer {
     private static let maximumDepth = 64
-    private static let maximumMissing = 20
+    private static let maximumMissingVariables = 20
     /// Copying or comparing this many bytes counts as a step.
     private static let bytesPerStep = 64
 
@@ -12,9 +12,9 @@ struct Renderer {
     private let limits: RenderingCost
     private(set) var cost = RenderingCost(steps: 0, bytes: 0)
     /// The variables that the template printed but the data lacks.
-    private(set) var missing: [String] = []
+    private(set) var missingVariables: [String] = []
     private var output: [UInt8] = []
-    private var escapes = false
+    private var escapesHTML = false
     private var depth = 0
 
     init(_ dialect: Dialect, limits: RenderingCost) {
@@ -25,7 +25,7 @@ struct Renderer {
     mutating func render(_ program: Program, as part: TemplatePart, _ data: TemplateValue, content: String?)
         throws(TemplateError) -> String
     {
-        (output, escapes) = ([], dialect.escapes(in: part))
+        (output, escapesHTML) = ([], dialect.escapes(in: part))
         try run(program, in: Scope(frames: [.template(root: data, content: content)]), entering: data)
         return String(decoding: output, as: UTF8.self)
     }
@@ -39,7 +39,7 @@ struct Renderer {
             throw TemplateError("blocks and partials are nested more than \(Renderer.maximumDepth) deep")
         }
         var scope = outer
-        try spend(on: context)
+        try spendSteps(on: context)
         if outer.contexts.last?.isIdentical(to: context) != true { scope.contexts.append(context) }
         for (name, value) in zip(program.parameters, arguments) { scope.parameters[name] = value }
         try define(program.partials, in: &scope, seeing: outer)
@@ -57,24 +57,24 @@ struct Renderer {
     // MARK: Values
 
     private mutating func evaluate(_ expression: Expression, in scope: Scope) throws(TemplateError) -> TemplateValue? {
-        try spend(1)
+        try spendSteps(1)
         switch expression {
         case .literal(let value): return value
         case .path(let path) where path.text == Scope.partialBlockName: return .boolean(scope.partialBlock != nil)
         case .path(let path):
-            try spend(path.text.utf8.count / Renderer.bytesPerStep)
-            let trail = scope.trail(of: path, stopsAtRoot: dialect == .postmark)
-            for case let value? in trail.dropLast() { try spend(on: value) }
+            try spendSteps(path.text.utf8.count / Renderer.bytesPerStep)
+            let trail = scope.intermediateValues(of: path, stopsAtRoot: dialect == .postmark)
+            for case let value? in trail.dropLast() { try spendSteps(on: value) }
             return trail[trail.count - 1]
         case .call(let helper, let arguments, let options):
             var values: [TemplateValue] = []
             for argument in arguments { values.append(try evaluate(argument, in: scope) ?? .null) }
             // Except for `and`, `or` and block helpers, a helper may convert its arguments to text, so charge for their size.
             for (index, value) in values.enumerated() where ![.and, .or].contains(helper) && !helper.needsBlock {
-                try spend(on: value, withItems: helper != .length && (helper != .lookup || index > 0))
+                try spendSteps(on: value, withItems: helper != .length && (helper != .lookup || index > 0))
             }
             // Charge for the length of the date format, because each of its bytes is compared with every format token.
-            if helper == .formatDate { try spend(20 + values[1].text.utf8.count) }
+            if helper == .formatDate { try spendSteps(20 + values[1].text.utf8.count) }
             return try helper.apply(to: values, options: Dictionary(try evaluate(options, in: scope)) { $1 })
         }
     }
@@ -94,13 +94,15 @@ struct Renderer {
         guard let value = try evaluate(expression, in: scope) else {
             guard case .path(let path) = expression else { return }
             if let text = fallback ?? reservedNames[path.text] { return try write(text.utf8) }
-            if missing.count < Renderer.maximumMissing, !missing.contains(path.text) { missing.append(path.text) }
+            if missingVariables.count < Renderer.maximumMissingVariables, !missingVariables.contains(path.text) {
+                missingVariables.append(path.text)
+            }
             return
         }
-        try spend(on: value, withItems: true)
+        try spendSteps(on: value, withItems: true)
         var text = dialect == .postmark ? value.postmarkText : value.text
         if text.isEmpty, let fallback { text = fallback }
-        try write((escapes && !isRaw ? text.handlebarsEscaped : text).utf8)
+        try write((escapesHTML && !isRaw ? text.handlebarsEscaped : text).utf8)
     }
 
     // MARK: Blocks
@@ -142,8 +144,8 @@ struct Renderer {
     /// The context stack inside a Postmark block. At Postmark, each `../` goes up one level of the data, not one block.
     private func postmarkContexts(_ expression: Expression, in scope: Scope) -> [TemplateValue] {
         guard case .path(let path) = expression else { return scope.contexts }
-        let kept = scope.contexts.prefix(max(1, scope.contexts.count - path.depth))
-        return kept + scope.trail(of: path, stopsAtRoot: true).dropFirst().map { $0 ?? .null }
+        let kept = scope.contexts.prefix(max(1, scope.contexts.count - path.parentLevels))
+        return kept + scope.intermediateValues(of: path, stopsAtRoot: true).dropFirst().map { $0 ?? .null }
     }
 
     /// Returns false if there is nothing to iterate over.
@@ -174,14 +176,14 @@ struct Renderer {
     {
         guard !partials.isEmpty else { return }
         for name in Array(partials.keys) + scope.partials.keys {
-            try spend(1 + name.utf8.count / Renderer.bytesPerStep)
+            try spendSteps(1 + name.utf8.count / Renderer.bytesPerStep)
         }
         for (name, program) in partials { scope.partials[name] = Scope.Closure(program, outer) }
     }
 
     private mutating func include(_ partial: Partial, in scope: Scope) throws(TemplateError) {
         let nameValue = try evaluate(partial.name, in: scope) ?? .null
-        try spend(on: nameValue, withItems: true)
+        try spendSteps(on: nameValue, withItems: true)
         let (name, block) = (nameValue.text, partial.block.map { Scope.Closure($0, scope) })
         let isBlock = name == Scope.partialBlockName
         guard let closure = (isBlock ? scope.partialBlock : scope.partials[name]) ?? block else {
@@ -192,12 +194,12 @@ struct Renderer {
         if !partial.options.isEmpty {
             // handlebars.js copies the context's properties, and those of a string are its characters.
             if case .text(let text) = context {
-                try spend(text.utf8.count)
+                try spendSteps(text.utf8.count)
                 context = .object(.init(text.unicodeScalars.enumerated().map { (String($0), .text(String($1))) }))
             }
             let members =
                 try self.members(of: context) + evaluate(partial.options, in: scope).map { (name: $0, value: $1) }
-            try spend(members.count)
+            try spendSteps(members.count)
             context = .object(TemplateValue.Members(members))
         }
         var inner = closure.scope
@@ -226,29 +228,29 @@ struct Renderer {
     private mutating func write(_ bytes: some Collection<UInt8>) throws(TemplateError) {
         cost.bytes += bytes.count
         guard cost.bytes <= limits.bytes else { throw .limit("the output is larger than \(limits.bytes) bytes") }
-        try spend(1 + bytes.count / Renderer.bytesPerStep)
+        try spendSteps(1 + bytes.count / Renderer.bytesPerStep)
         output += bytes
     }
 
     private mutating func members(of value: TemplateValue) throws(TemplateError) -> [(
         name: String, value: TemplateValue
     )] {
-        if case .object(let object) = value { try spend(object.nameBytes / Renderer.bytesPerStep) }
+        if case .object(let object) = value { try spendSteps(object.nameBytes / Renderer.bytesPerStep) }
         return value.members
     }
 
     /// Counts the cost of converting the value to text against the rendering limit.
-    private mutating func spend(on value: TemplateValue, withItems: Bool = false) throws(TemplateError) {
+    private mutating func spendSteps(on value: TemplateValue, withItems: Bool = false) throws(TemplateError) {
         switch value {
-        case .text(let text), .number(_, let text): try spend(1 + text.utf8.count / Renderer.bytesPerStep)
+        case .text(let text), .number(_, let text): try spendSteps(1 + text.utf8.count / Renderer.bytesPerStep)
         case .list(let items) where withItems:
-            try spend(1)
-            for item in items { try spend(on: item, withItems: true) }
-        default: try spend(1)
+            try spendSteps(1)
+            for item in items { try spendSteps(on: item, withItems: true) }
+        default: try spendSteps(1)
         }
     }
 
-    private mutating func spend(_ steps: Int) throws(TemplateError) {
+    private mutating func spendSteps(_ steps: Int) throws(TemplateError) {
         cost.steps += steps
         guard cost.steps <= limits.steps else { throw .limit("rendering takes more than \(limits.steps) steps") }
     }

@@ -15,7 +15,7 @@ struct Tag {
     var kind: Kind
     let offset: Int
     /// The first word, which is a helper, a path or a name, and the arguments after it.
-    var words: [Expression] = []
+    var expressions: [Expression] = []
     var options: [(name: String, value: Expression)] = []
     var parameters: [String] = []
     var fallback: String?
@@ -54,7 +54,7 @@ struct Scanner {
             addContent(upTo: start - min(backslashes, 1))
             position = start
             // One backslash escapes the braces, and two stand for one backslash.
-            if backslashes != 1 { tokens.append(.tag(try tag())) }
+            if backslashes != 1 { tokens.append(.tag(try scanTag())) }
             searched = max(position, start + 2)
         }
         addContent(upTo: source.count)
@@ -73,7 +73,10 @@ struct Scanner {
             var path = Path(name: name)
             path.names = name.split(bytes: ".", maxSplits: Scanner.maximumDepth)
             tokens.append(
-                .tag(Tag(kind: .raw, offset: start, words: [.path(path)], fallback: text.split(atFirst: "|")?.after)))
+                .tag(
+                    Tag(
+                        kind: .raw, offset: start, expressions: [.path(path)], fallback: text.split(atFirst: "|")?.after
+                    )))
             position = end + 3
         }
         addContent(upTo: source.count)
@@ -85,18 +88,18 @@ struct Scanner {
 
     // MARK: Tags
 
-    private mutating func tag() throws(TemplateError) -> Tag {
+    private mutating func scanTag() throws(TemplateError) -> Tag {
         var tag = Tag(kind: .value, offset: position)
         if take("{{{{") { throw error("raw blocks are not supported; write \\{{ for literal braces", at: tag.offset) }
         position += 2
         tag.stripsBefore = take("~")
-        if take("!") { return try comment(tag) }
+        if take("!") { return try scanComment(tag) }
         let isTriple = take("{")
-        tag.kind = isTriple ? .raw : try kind()
-        (tag.words, tag.options) = try arguments(depth: 0)
-        if [.open, .openInverse, .otherwise].contains(tag.kind) { tag.parameters = try parameters() }
-        if tag.kind == .openInverse, tag.words.isEmpty { tag.kind = .otherwise }
-        if tag.words.isEmpty, tag.kind != .otherwise { throw error("expected a name") }
+        tag.kind = isTriple ? .raw : try scanTagKind()
+        (tag.expressions, tag.options) = try scanArguments(depth: 0)
+        if [.open, .openInverse, .otherwise].contains(tag.kind) { tag.parameters = try scanBlockParameters() }
+        if tag.kind == .openInverse, tag.expressions.isEmpty { tag.kind = .otherwise }
+        if tag.expressions.isEmpty, tag.kind != .otherwise { throw error("expected a name") }
         if !isTriple, take("}}}") {
             throw error("expected }} but found }}}; put a space before a literal brace", at: position - 3)
         }
@@ -109,7 +112,7 @@ struct Scanner {
         return tag
     }
 
-    private mutating func kind() throws(TemplateError) -> Tag.Kind {
+    private mutating func scanTagKind() throws(TemplateError) -> Tag.Kind {
         let marks: KeyValuePairs<String, Tag.Kind> = [
             "#>": .openPartial, "#*": .openInline, "#": .open, "^": .openInverse, "/": .close, ">": .partial, "&": .raw,
         ]
@@ -119,7 +122,7 @@ struct Scanner {
         return takeWord("else") ? .otherwise : .value
     }
 
-    private mutating func comment(_ start: Tag) throws(TemplateError) -> Tag {
+    private mutating func scanComment(_ start: Tag) throws(TemplateError) -> Tag {
         var tag = start
         tag.kind = .comment
         let (begin, isLong) = (position, source[position...].starts(with: "--".utf8))
@@ -134,12 +137,12 @@ struct Scanner {
         throw error("the comment is not closed", at: tag.offset)
     }
 
-    private mutating func parameters() throws(TemplateError) -> [String] {
+    private mutating func scanBlockParameters() throws(TemplateError) -> [String] {
         guard takeParametersOpening() else { return [] }
         var names: [String] = []
         while !take("|", afterSpace: true) {
             guard names.count < 2 else { throw error("expected | after at most two names") }
-            names.append(try name())
+            names.append(try scanName())
         }
         skipSpace()
         return names
@@ -154,7 +157,7 @@ struct Scanner {
 
     // MARK: Expressions
 
-    private mutating func arguments(depth: Int) throws(TemplateError) -> (
+    private mutating func scanArguments(depth: Int) throws(TemplateError) -> (
         [Expression], [(name: String, value: Expression)]
     ) {
         var (words, options) = ([Expression](), [(name: String, value: Expression)]())
@@ -166,10 +169,10 @@ struct Scanner {
                 return (words, options)
             }
             guard words.count + options.count < 100 else { throw error("expected at most 100 arguments") }
-            let word = try expression(depth: depth)
-            if !words.isEmpty, case .path(let path) = word, let name = path.word, take("=", afterSpace: true) {
+            let word = try scanExpression(depth: depth)
+            if !words.isEmpty, case .path(let path) = word, let name = path.simpleName, take("=", afterSpace: true) {
                 skipSpace()
-                options.append((name, try expression(depth: depth)))
+                options.append((name, try scanExpression(depth: depth)))
             } else if options.isEmpty {
                 words.append(word)
             } else {
@@ -178,28 +181,28 @@ struct Scanner {
         }
     }
 
-    private mutating func expression(depth: Int) throws(TemplateError) -> Expression {
+    private mutating func scanExpression(depth: Int) throws(TemplateError) -> Expression {
         let start = position
         if take("(") {
             guard depth < Scanner.maximumDepth else {
                 throw error("more than \(Scanner.maximumDepth) nested parentheses")
             }
-            let (words, options) = try arguments(depth: depth + 1)
+            let (words, options) = try scanArguments(depth: depth + 1)
             guard !words.isEmpty, take(")") else { throw error("expected a helper with its arguments, and )") }
             do { return try Helper.call(words, options, isBlock: false) } catch {
                 throw self.error(error.text, at: start)
             }
         }
-        if let quote = next, quote == 0x22 || quote == 0x27 { return .literal(.text(try quoted(until: quote))) }
+        if let quote = next, quote == 0x22 || quote == 0x27 { return .literal(.text(try scanQuotedText(until: quote))) }
         let constants: KeyValuePairs<String, TemplateValue> = [
             "true": .boolean(true), "false": .boolean(false), "null": .null, "undefined": .null,
         ]
         for (word, value) in constants where takeWord(word) { return .literal(value) }
-        if let number = number() { return .literal(number) }
-        return .path(try path())
+        if let number = scanNumber() { return .literal(number) }
+        return .path(try scanPath())
     }
 
-    private mutating func number() -> TemplateValue? {
+    private mutating func scanNumber() -> TemplateValue? {
         let literal = source[position...].prefix { (0x30...0x39).contains($0) || $0 == 0x2d || $0 == 0x2e }
         let halves = literal.dropFirst(literal.first == 0x2d ? 1 : 0).split(
             separator: 0x2e, omittingEmptySubsequences: false)
@@ -210,18 +213,18 @@ struct Scanner {
         return TemplateValue(number: text)
     }
 
-    private mutating func path() throws(TemplateError) -> Path {
+    private mutating func scanPath() throws(TemplateError) -> Path {
         var path = Path()
         let start = position
-        path.isData = take("@")
+        path.isDataVariable = take("@")
         repeat {
             let isParent = take("..")
             if isParent || take(".") || takeWord("this", before: "./") {
                 guard path.names.isEmpty else { throw error("this and .. can only start a path", at: start) }
-                (path.isScoped, path.depth) = (true, path.depth + (isParent ? 1 : 0))
+                (path.isScoped, path.parentLevels) = (true, path.parentLevels + (isParent ? 1 : 0))
             } else {
                 guard path.names.count < Scanner.maximumDepth else { throw error("the path is too long", at: start) }
-                path.names.append(try name())
+                path.names.append(try scanName())
             }
         } while take(".") || take("/")
         guard next.map({ Scanner.isSpace($0) || "=~})|".utf8.contains($0) }) ?? true else {
@@ -231,12 +234,13 @@ struct Scanner {
         return path
     }
 
-    private mutating func name() throws(TemplateError) -> String {
+    private mutating func scanName() throws(TemplateError) -> String {
         let start = position
         position += source[position...].prefix(while: Scanner.isNameByte).count
         guard position > start || next == 0x5b else { throw error("expected a name") }
         let name =
-            position > start ? String(decoding: source[start..<position], as: UTF8.self) : try quoted(until: 0x5d)
+            position > start
+            ? String(decoding: source[start..<position], as: UTF8.self) : try scanQuotedText(until: 0x5d)
         guard name.utf8.count <= Scanner.maximumName else {
             throw error("a name has at most \(Scanner.maximumName) bytes", at: start)
         }
@@ -244,7 +248,7 @@ struct Scanner {
     }
 
     /// Reads quoted text, in which a backslash escapes only the closing character.
-    private mutating func quoted(until end: UInt8) throws(TemplateError) -> String {
+    private mutating func scanQuotedText(until end: UInt8) throws(TemplateError) -> String {
         let start = position
         var bytes: [UInt8] = []
         position += 1

@@ -44,16 +44,16 @@ struct Scope {
     /// exist.
     ///
     /// - Parameter stopsAtRoot: Whether `../` at the root stays at the root, as at Postmark.
-    func trail(of path: Path, stopsAtRoot: Bool) -> [TemplateValue?] {
+    func intermediateValues(of path: Path, stopsAtRoot: Bool) -> [TemplateValue?] {
         var names = path.names[...]
         var value: TemplateValue?
-        if path.isData {
+        if path.isDataVariable {
             let name = names.popFirst() ?? ""
-            value = frames.dropLast(path.depth).last { $0[name] != nil }?[name]
+            value = frames.dropLast(path.parentLevels).last { $0[name] != nil }?[name]
         } else if !path.isScoped, let parameter = names.first.flatMap({ parameters[$0] }) {
             (value, names) = (parameter, names.dropFirst())
         } else {
-            value = contexts.dropLast(path.depth).last ?? (stopsAtRoot ? contexts.first : nil)
+            value = contexts.dropLast(path.parentLevels).last ?? (stopsAtRoot ? contexts.first : nil)
         }
         return names.reduce(into: [value]) { trail, name in trail.append(trail[trail.count - 1]?[name]) }
     }

@@ -26,9 +26,9 @@ struct Path: Sendable {
     var text = ""
     var names: [String] = []
     /// The number of `../`.
-    var depth = 0
+    var parentLevels = 0
     /// Whether the path starts with `@`.
-    var isData = false
+    var isDataVariable = false
     /// Whether the path starts with `this` or a dot, so that it cannot name a helper or a block parameter.
     var isScoped = false
 
@@ -37,7 +37,7 @@ struct Path: Sendable {
     init(name: String) { (text, names) = (name, [name]) }
 
     /// The name, if the path is a single plain word.
-    var word: String? { names.count == 1 && !isScoped && !isData ? names[0] : nil }
+    var simpleName: String? { names.count == 1 && !isScoped && !isDataVariable ? names[0] : nil }
 }
 
 /// `{{> name context key=value}}`, or the block `{{#> name}}…{{/name}}`.

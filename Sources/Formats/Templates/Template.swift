@@ -41,8 +41,8 @@ package struct Template: Sendable {
     package struct Output: Sendable {
         /// The rendered parts. The subject is a single line.
         package var parts: [TemplatePart: String]
-        /// The variables that the template printed but the data lacks, up to `Renderer.maximumMissing`.
-        package var missing: [String]
+        /// The variables that the template printed but the data lacks, up to `Renderer.maximumMissingVariables`.
+        package var missingVariables: [String]
         package var cost: RenderingCost
     }
 
@@ -80,7 +80,7 @@ package struct Template: Sendable {
         // A line break in a value must not start another header field.
         parts[.subject] = parts[.subject]?.replacing(bytes: "\r\n", with: " ")
             .escapingScalars { $0.value < 0x20 || $0.value == 0x7f ? " " : nil }.trimmingScalars { $0 == " " }
-        return Output(parts: parts, missing: renderer.missing, cost: renderer.cost)
+        return Output(parts: parts, missingVariables: renderer.missingVariables, cost: renderer.cost)
     }
 }
 

@@ -6,7 +6,7 @@ extension [Token] {
             guard case .tag(var tag) = self[index] else { continue }
             if tag.stripsBefore { _ = trim(at: index - 1, fromEnd: true, while: Scanner.isSpace) }
             if tag.stripsAfter { _ = trim(at: index + 1, fromEnd: false, while: Scanner.isSpace) }
-            guard removesLines, tag.kind != .value, tag.kind != .raw, isAlone(at: index) else { continue }
+            guard removesLines, tag.kind != .value, tag.kind != .raw, isAloneOnLine(at: index) else { continue }
             tag.indent = trim(at: index - 1, fromEnd: true) { $0 == 0x20 || $0 == 0x09 }
             self[index] = .tag(tag)
             var hasEnded = false
@@ -17,7 +17,7 @@ extension [Token] {
         }
     }
 
-    private func isAlone(at index: Int) -> Bool {
+    private func isAloneOnLine(at index: Int) -> Bool {
         func endsLine(_ neighbour: Int, isOutermost: Bool, _ space: (ArraySlice<UInt8>) -> [UInt8]) -> Bool {
             guard indices.contains(neighbour) else { return true }
             guard case .content(let content) = self[neighbour] else { return false }

@@ -1,7 +1,7 @@
 internal import SMTP
 
 extension EditableMessage.Body {
-    /// The section size in bytes. It exceeds `TrackingPlan.clippedSize`, so a body with several sections gets its pixel at the top.
+    /// The section size in bytes. It exceeds `TrackingPlan.gmailClippingThreshold`, so a body with several sections gets its pixel at the top.
     private static let sectionSize = 256 << 10
 
     /// Visits the content in sections, without splitting a tag, link or placeholder, so that a large body is never entirely in
@@ -10,7 +10,7 @@ extension EditableMessage.Body {
         var (buffer, number, wanted) = ([UInt8](), 0, Self.sectionSize)
         read { piece in
             if buffer.count >= wanted {
-                let end = lastBreak(in: buffer)
+                let end = lastSplitPoint(in: buffer)
                 if end > 0 {
                     visit(Array(buffer[..<end]), number, false)
                     buffer.removeFirst(end)
@@ -24,10 +24,10 @@ extension EditableMessage.Body {
         visit(buffer, number, true)
     }
 
-    private func lastBreak(in content: [UInt8]) -> Int {
+    private func lastSplitPoint(in content: [UInt8]) -> Int {
         guard isHTML else { return content.lastIndex(of: 0x0a).map { $0 + 1 } ?? 0 }
         var scanner = HTMLScanner(content)
         while scanner.next() != nil {}
-        return scanner.lastBreak
+        return scanner.lastSplitPoint
     }
 }

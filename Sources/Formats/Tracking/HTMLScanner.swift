@@ -22,7 +22,9 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     }
 
     /// Elements whose content is text, even if it looks like markup.
-    private static let rawText: Set = ["script", "style", "textarea", "title", "xmp", "iframe", "noembed", "noframes"]
+    private static let rawTextElements: Set = [
+        "script", "style", "textarea", "title", "xmp", "iframe", "noembed", "noframes",
+    ]
     /// Names are truncated, and attributes are ignored, beyond these limits. No caller needs more.
     private static let maximumName = 32
     private static let maximumAttributes = 100
@@ -31,7 +33,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     private let readsConditionalComments: Bool
     private var position = 0
     /// The last place seen so far at which the document can be divided: before markup, or after a line of text.
-    private(set) var lastBreak = 0
+    private(set) var lastSplitPoint = 0
 
     package init(_ html: [UInt8], readsConditionalComments: Bool = true) {
         (self.html, self.readsConditionalComments) = (html, readsConditionalComments)
@@ -61,7 +63,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     private mutating func skipToMarkup(_ text: (Range<Int>) -> Void) -> Bool {
         let start = position
         let isFound = skip(to: "<")
-        lastBreak = isFound ? position : html[start...].lastIndex(of: 0x0a).map { $0 + 1 } ?? lastBreak
+        lastSplitPoint = isFound ? position : html[start...].lastIndex(of: 0x0a).map { $0 + 1 } ?? lastSplitPoint
         text(start..<position)
         return isFound
     }
@@ -114,7 +116,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
 
     private mutating func skipText(of element: String) {
         if element == "plaintext" { position = html.count }
-        guard element.utf8.count > 2, Self.rawText.contains(element) else { return }
+        guard element.utf8.count > 2, Self.rawTextElements.contains(element) else { return }
         let endTag = "</" + element
         while skip(to: "<") {
             if matches(endTag), let next = html.dropFirst(position + endTag.utf8.count).first.map(Unicode.Scalar.init),

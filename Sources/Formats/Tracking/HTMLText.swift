@@ -3,7 +3,7 @@ internal import Primitives
 /// Converts the visible content of a UTF-8 HTML document to plain text. Each link's URL is written after its text.
 package struct HTMLText {
     /// The number of line breaks to write before and after each block element.
-    private static let lineEnds = [
+    private static let lineBreaksByElement = [
         "p": 2, "h1": 2, "h2": 2, "h3": 2, "h4": 2, "h5": 2, "h6": 2, "ul": 2, "ol": 2, "blockquote": 2, "hr": 2,
         "pre": 2, "table": 2, "div": 1, "tr": 1, "li": 1, "dt": 1, "dd": 1, "section": 1, "header": 1, "footer": 1,
     ]
@@ -16,7 +16,7 @@ package struct HTMLText {
     package private(set) var hasImage = false
     private var bytes: [UInt8] = []
     /// White space that is written only if more text follows.
-    private var pending = (lineEnds: 0, space: false)
+    private var pendingWhitespace = (lineEnds: 0, space: false)
     private var isPreformatted = false
     private var isSuperscriptNext = false
     /// The number of the next item in each open list; nil for bullets.
@@ -44,17 +44,17 @@ package struct HTMLText {
                 continue
             }
             let element = tag.name.removing(prefix: "/") ?? tag.name
-            pending.lineEnds = max(pending.lineEnds, HTMLText.lineEnds[element] ?? 0)
+            pendingWhitespace.lineEnds = max(pendingWhitespace.lineEnds, HTMLText.lineBreaksByElement[element] ?? 0)
             if element == "a", let link = link.take() { write(link) }
             switch tag.name {
             case "a": link = (decoded(tag["href"]), bytes.count)
-            case "br": pending.lineEnds += 1
+            case "br": pendingWhitespace.lineEnds += 1
             case "ul": itemNumbers.append(nil)
             case "ol": itemNumbers.append(Int(Int32(String(decoding: decoded(tag["start"]), as: UTF8.self)) ?? 1))
             case "/ul", "/ol": _ = itemNumbers.popLast()
             case "li": writeItemMarker()
             case "sup", "/sup": isSuperscriptNext = tag.name == "sup"
-            case "td", "th": pending.space = true
+            case "td", "th": pendingWhitespace.space = true
             case "pre", "/pre": isPreformatted = tag.name == "pre"
             case "img":
                 hasImage = true
@@ -108,7 +108,7 @@ package struct HTMLText {
             let (start, byte) = (end, text[end])
             end += 1
             guard byte > 0x20 || isPreformatted && (byte == 0x20 || byte == 0x0a) else {
-                pending.space = true
+                pendingWhitespace.space = true
                 continue
             }
             // For speed, copy a whole run of words at once. A single space between two words needs no collapsing.
@@ -117,16 +117,16 @@ package struct HTMLText {
             {
                 end += 1
             }
-            if !bytes.isEmpty, pending.lineEnds > 0 {
-                bytes += repeatElement(0x0a, count: min(2, pending.lineEnds))
-            } else if !bytes.isEmpty, pending.space {
+            if !bytes.isEmpty, pendingWhitespace.lineEnds > 0 {
+                bytes += repeatElement(0x0a, count: min(2, pendingWhitespace.lineEnds))
+            } else if !bytes.isEmpty, pendingWhitespace.space {
                 bytes.append(0x20)
             } else if isSuperscriptNext, case (0x30...0x39, 0x30...0x39) = (bytes.last ?? 0, byte) {
                 // A price with raised cents must not become 999.
                 bytes.append(UInt8(ascii: "^"))
             }
             isSuperscriptNext = false
-            pending = (0, false)
+            pendingWhitespace = (0, false)
             bytes += text[start..<end]
         }
     }

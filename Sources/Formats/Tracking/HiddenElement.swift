@@ -23,8 +23,8 @@ struct HiddenElement {
 
 extension HTMLScanner.Tag {
     private static let hidingStyles = ["display:none", "visibility:hidden"].map(BytePattern.init)
-    private static let noHeight = ["max-height:0;", "max-height:0px"].map(BytePattern.init)
-    private static let clipped = BytePattern("overflow:hidden")
+    private static let zeroHeightStyles = ["max-height:0;", "max-height:0px"].map(BytePattern.init)
+    private static let overflowHiddenStyle = BytePattern("overflow:hidden")
 
     /// Whether the tag's name, `hidden` attribute or inline style hides the element. Style sheets are not considered.
     fileprivate func isHidden(in html: [UInt8]) -> Bool {
@@ -32,6 +32,7 @@ extension HTMLScanner.Tag {
         guard let range = self["style"] else { return false }
         let style = html[range].filter { $0 > 0x20 }.map(lowercase) + [0x3b]
         func has(_ pattern: BytePattern) -> Bool { pattern.firstRange(in: style) != nil }
-        return Self.hidingStyles.contains(where: has) || has(Self.clipped) && Self.noHeight.contains(where: has)
+        return Self.hidingStyles.contains(where: has)
+            || has(Self.overflowHiddenStyle) && Self.zeroHeightStyles.contains(where: has)
     }
 }

@@ -10,7 +10,7 @@ package struct Link: Hashable, Sendable {
     /// The limit for a URL, in bytes. A longer one would produce a tracking link that some clients truncate.
     private static let maximumLength = 2000
     /// The providers' HTML attributes that turn off click tracking for a link, with the required value; nil matches any value.
-    private static let exemptions: [String: String?] = [
+    private static let noTrackAttributes: [String: String?] = [
         "data-baton-no-track": nil, "clicktracking": "off", "disable-tracking": "true", "data-pm-no-track": nil,
         "ses:no-track": nil,
     ]
@@ -49,7 +49,7 @@ package struct Link: Hashable, Sendable {
             href.count <= 2 * Link.maximumLength, case let url = CharacterReferences.decoded(html[href])
         else { return nil }
         for attribute in tag.attributes {
-            guard let wanted = Link.exemptions[attribute.name] else { continue }
+            guard let wanted = Link.noTrackAttributes[attribute.name] else { continue }
             if wanted.map({ html[attribute.value].map(lowercase).elementsEqual($0.utf8) }) ?? true { return nil }
         }
         self.init(url, at: href, isUTF8: isUTF8)

@@ -8,19 +8,19 @@ package struct TrackingPlan: Sendable {
     /// The most links that are rewritten in one body, which bounds how much a message can grow.
     private static let maximumLinks = 1000
     /// HTML above this size gets the pixel at the top, because Gmail clips HTML after about 102 kB.
-    private static let clippedSize = 90_000
+    private static let gmailClippingThreshold = 90_000
 
-    package var opens = false
+    package var tracksOpens = false
     package var isPixelAtTop = false
     /// A placeholder in the HTML that marks where the tracking pixel goes.
-    package var pixelTag: String?
-    package var clicksInHTML = false
-    package var clicksInText = false
+    package var pixelPlaceholder: String?
+    package var tracksClicksInHTML = false
+    package var tracksClicksInText = false
     package var unsubscribe: UnsubscribeLinks?
 
     package init() {}
 
-    package var isEmpty: Bool { !opens && !clicksInHTML && !clicksInText && unsubscribe == nil }
+    package var isEmpty: Bool { !tracksOpens && !tracksClicksInHTML && !tracksClicksInText && unsubscribe == nil }
 
     /// - Parameters:
     ///   - message: With CRLF line ends, and not dot-stuffed.
@@ -40,8 +40,8 @@ package struct TrackingPlan: Sendable {
             fields += "List-Unsubscribe-Post: List-Unsubscribe=One-Click\r\n"
         }
         output(Array(fields.utf8))
-        var plan = editable.isProtected ? TrackingPlan() : self
-        if unsubscribe?.isComposed == true { plan.unsubscribe = unsubscribe }
+        var plan = editable.isSignedOrEncrypted ? TrackingPlan() : self
+        if unsubscribe?.isComposedByBaton == true { plan.unsubscribe = unsubscribe }
         editable.write(removing: removed, to: output) { plan.edit($0, origin: origin, link, $1) }
     }
 
@@ -57,7 +57,7 @@ package struct TrackingPlan: Sendable {
     ) -> Bool {
         let (isHTML, isUTF8) = (body.isHTML, body.charset == "utf-8")
         // Rewrite no links in ISO 2022 text, where any ASCII byte can be half of a two-byte character.
-        let tracksClicks = (isHTML ? clicksInHTML : clicksInText) && !body.charset.hasPrefix("iso-2022")
+        let tracksClicks = (isHTML ? tracksClicksInHTML : tracksClicksInText) && !body.charset.hasPrefix("iso-2022")
         guard isHTML || tracksClicks || unsubscribe != nil else { return false }
         var (unsubscribe, linksLeft) = (unsubscribe, tracksClicks ? TrackingPlan.maximumLinks : 0)
         var (sections, isChanged) = ((pixel: 0, footer: Int?.some(0)), false)
@@ -91,7 +91,7 @@ package struct TrackingPlan: Sendable {
             last = number
             hasPlaceholder = hasPlaceholder || unsubscribe?.hasLink(in: content, isHTML: body.isHTML) == true
             guard body.isHTML else { return }
-            if tagged == nil, pixelTag.flatMap(content.place) != nil { tagged = number }
+            if tagged == nil, pixelPlaceholder.flatMap(content.firstByteRange) != nil { tagged = number }
             for tag in HTMLScanner(content) {
                 if tag.name == "body" { start = start ?? number }
                 if tag.name == "/body" || tag.name == "/html" && end == nil { end = number }
@@ -110,11 +110,12 @@ package struct TrackingPlan: Sendable {
     }
 
     private func addingPixel(to html: [UInt8], isWhole: Bool, _ link: LinkMaker) -> [UInt8] {
-        let pixel = opens ? "<img src=\"\(link(.open, ""))\" width=\"1\" height=\"1\" alt=\"\" style=\"border:0\">" : ""
-        if let place = pixelTag.flatMap(html.place) { return html.applying([(place, pixel)]) }
-        guard opens else { return html }
+        let pixel =
+            tracksOpens ? "<img src=\"\(link(.open, ""))\" width=\"1\" height=\"1\" alt=\"\" style=\"border:0\">" : ""
+        if let place = pixelPlaceholder.flatMap(html.firstByteRange) { return html.applying([(place, pixel)]) }
+        guard tracksOpens else { return html }
         let body = html.htmlBody()
-        let isAtTop = isPixelAtTop || !isWhole || html.count > TrackingPlan.clippedSize
+        let isAtTop = isPixelAtTop || !isWhole || html.count > TrackingPlan.gmailClippingThreshold
         let place = isAtTop ? body.lowerBound : body.upperBound
         return html.applying([(place..<place, pixel)])
     }
@@ -138,7 +139,7 @@ extension [UInt8] {
     }
 
     /// The first occurrence of a text.
-    func place(of text: String) -> Range<Int>? { BytePattern(text).firstRange(in: self) }
+    func firstByteRange(of text: String) -> Range<Int>? { BytePattern(text).firstRange(in: self) }
 
     /// The content of the `body` element, or the closest equivalent in a document without one.
     func htmlBody(visitingTags visit: (HTMLScanner.Tag) -> Void = { _ in }) -> Range<Int> {
@@ -146,7 +147,7 @@ extension [UInt8] {
         // Anything before the doctype would put browsers into quirks mode.
         let hasDoctype = drop { $0 <= 0x20 || $0 >= 0x80 }.starts(with: "<!doctype".utf8) { lowercase($0) == $1 }
         var afterHead = hasDoctype ? firstIndex(of: 0x3e).map { $0 + 1 } ?? 0 : 0
-        // Append a `<`, so that `lastBreak` is the end of the document, or the start of an unclosed comment, tag or style.
+        // Append a `<`, so that `lastSplitPoint` is the end of the document, or the start of an unclosed comment, tag or style.
         var scanner = HTMLScanner(self + [0x3c], readsConditionalComments: false)
         while let tag = scanner.next() {
             visit(tag)
@@ -158,6 +159,6 @@ extension [UInt8] {
             default: break
             }
         }
-        return Swift.min(start ?? afterHead, end ?? scanner.lastBreak)..<(end ?? scanner.lastBreak)
+        return Swift.min(start ?? afterHead, end ?? scanner.lastSplitPoint)..<(end ?? scanner.lastSplitPoint)
     }
 }

@@ -21,7 +21,7 @@ package struct UnsubscribeLinks: Sendable {
     /// Whether the message's own `List-Unsubscribe` field has a placeholder or no link, so that Baton replaces it.
     package var replacesHeader = false
     /// Whether Baton composed the message. If so, the links are inserted even if its text looks like OpenPGP data.
-    package var isComposed = false
+    package var isComposedByBaton = false
     private var linksLeft = UnsubscribeLinks.maximumLinks
 
     package init(list: String, placeholders: [String], footer: Footer?) {
@@ -34,7 +34,7 @@ package struct UnsubscribeLinks: Sendable {
     mutating func apply(to body: [UInt8], isHTML: Bool, isUTF8: Bool, isEnd: Bool, _ link: TrackingPlan.LinkMaker)
         -> [UInt8]
     {
-        let filled = fill(body, isHTML: isHTML, link)
+        let filled = fillPlaceholders(body, isHTML: isHTML, link)
         guard isEnd, let footer, !hasLink(in: body, isHTML: isHTML) else { return filled }
         var hidden = HiddenElement()
         let end = isHTML ? filled.htmlBody { hidden.update(with: $0, in: filled) }.upperBound : filled.count
@@ -88,7 +88,7 @@ package struct UnsubscribeLinks: Sendable {
         return visible
     }
 
-    private mutating func fill(_ body: [UInt8], isHTML: Bool, _ link: TrackingPlan.LinkMaker) -> [UInt8] {
+    private mutating func fillPlaceholders(_ body: [UInt8], isHTML: Bool, _ link: TrackingPlan.LinkMaker) -> [UInt8] {
         let patterns = placeholders.map(BytePattern.init)
         // Keep only the next occurrence of each placeholder: a list of all occurrences could be many times larger than the body.
         var upcoming = patterns.map { $0.firstRange(in: body) }
@@ -107,7 +107,7 @@ package struct UnsubscribeLinks: Sendable {
             guard linksLeft > 0 else { continue }
             linksLeft -= 1
             let isGlobal = name == "%unsubscribe_url%" || name.contains(bytes: "asm_global")
-            let url = link(.unsubscribe, isGlobal ? MailingList.all : list)
+            let url = link(.unsubscribe, isGlobal ? MailingList.wildcardName : list)
             while let current = tag, current.range.upperBound <= range.lowerBound { tag = tags.next() }
             // In HTML text (outside a tag), these placeholders become a whole `<a>` element instead of a bare URL.
             let isLink = name == "pm:unsubscribe" || name.hasPrefix(bytes: "<%asm")

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// The pages that an unsubscribe link leads to. They never show the recipient's address, because links get forwarded.
 package enum UnsubscribePage {
-    case question, unsubscribed, resubscribed, unavailable
+    case confirmationPrompt, unsubscribed, resubscribed, unavailable
     /// The recipient was unsubscribed because of a spam complaint, which the page cannot undo.
     case complained
 
@@ -17,18 +17,18 @@ package enum UnsubscribePage {
     ///   - title: The list's public title; nil for all lists of the sender.
     ///   - languages: The request's `Accept-Language`.
     package func html(title: String?, sender: String, languages: String) -> String {
-        let words = PageWords.best(for: languages)
+        let words = UnsubscribePageStrings.bestMatch(for: languages)
         func button(_ name: String, _ text: String, isForAll: Bool) -> String {
             "<button name=\"\(name)\" value=\"\(isForAll ? "all" : "1")\">\(text)</button>"
         }
-        let leaveAll = title == nil ? "" : button("leave", words.leaveAll, isForAll: true)
-        let leave = button("leave", words.leave, isForAll: title == nil) + leaveAll
+        let leaveAll = title == nil ? "" : button("leave", words.unsubscribeAll, isForAll: true)
+        let leave = button("leave", words.unsubscribe, isForAll: title == nil) + leaveAll
         let (heading, buttons) =
             switch self {
-            case .question: (words.leave, leave)
-            case .unsubscribed: (words.left, button("undo", words.undo, isForAll: title == nil) + leaveAll)
-            case .complained: (words.left, leaveAll)
-            case .resubscribed: (words.back, leave)
+            case .confirmationPrompt: (words.unsubscribe, leave)
+            case .unsubscribed: (words.unsubscribed, button("undo", words.undo, isForAll: title == nil) + leaveAll)
+            case .complained: (words.unsubscribed, leaveAll)
+            case .resubscribed: (words.resubscribed, leave)
             case .unavailable: (words.retry, "")
             }
         let facts = [(words.sender, sender), (words.list, title ?? words.allLists)].filter { !$1.isEmpty }
@@ -48,7 +48,7 @@ package enum UnsubscribePage {
             <h1>\(heading)</h1>
             <dl>\(facts.map { "<dt>\($0)</dt><dd><bdi>\($1.xmlEscaped)</bdi></dd>" }.joined())</dl>
             <form method="post">\(buttons)</form>
-            <small>\(words.note)</small>
+            <small>\(words.translationNote)</small>
             </main>
             </html>
 

@@ -1,11 +1,11 @@
 /// A command failed or no node responded; `text` is one line for standard error.
 package struct CommandFailure: Error {
-    package var code: Int32
+    package var exitStatus: Int32
     package var text: String
 
-    package init(_ text: String, code: Int32 = 1) {
+    package init(_ text: String, exitStatus: Int32 = 1) {
         self.text = text
-        self.code = code
+        self.exitStatus = exitStatus
     }
 }
 

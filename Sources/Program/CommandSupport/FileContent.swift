@@ -11,7 +11,7 @@ package enum FileContent {
     }
 
     /// Like `read`, but throws a failure that names the file.
-    package static func require(_ name: String) throws(CommandFailure) -> [UInt8] {
+    package static func readOrThrow(_ name: String) throws(CommandFailure) -> [UInt8] {
         guard let bytes = read(name) else { throw CommandFailure("\(name): \(String(cString: strerror(errno)))") }
         return bytes
     }

@@ -30,7 +30,7 @@ package enum Output {
     private static let escapeMarker = "<\(UInt64.random(in: .min ... .max))>"
 
     package static func write(_ text: String, to descriptor: Int32 = STDOUT_FILENO) {
-        writeUnescaped(Array(rendered(text).utf8), to: descriptor)
+        writeUnescaped(Array(renderedForTerminal(text).utf8), to: descriptor)
     }
 
     package static func write(_ bytes: [UInt8], to descriptor: Int32 = STDOUT_FILENO) {
@@ -38,20 +38,20 @@ package enum Output {
     }
 
     /// Writes data that is to be imported again: byte for byte, unless it goes to a terminal.
-    package static func export(_ bytes: [UInt8]) {
+    package static func writeExportData(_ bytes: [UInt8]) {
         if isTerminal { write(bytes) } else { writeUnescaped(bytes, to: STDOUT_FILENO) }
     }
 
-    package static func rendered(_ text: String, colour: Bool = hasColour) -> String {
+    package static func renderedForTerminal(_ text: String, colour: Bool = hasColour) -> String {
         colour ? text.terminalEscaped.replacing(bytes: escapeMarker, with: "\u{1b}") : text.terminalEscaped
     }
 
     package static func clearScreen() { writeUnescaped(Array("\u{1b}[H\u{1b}[2J".utf8), to: STDOUT_FILENO) }
 
-    package static func line(_ text: String) { write(text + "\n") }
+    package static func writeLine(_ text: String) { write(text + "\n") }
 
     /// - Parameter priority: The syslog prefix for each line, if standard error is systemd's journal (sd-daemon(3)). 3 is error.
-    package static func error(_ text: String, priority: String = "<3>") {
+    package static func writeError(_ text: String, priority: String = "<3>") {
         var status = stat()
         let isJournal =
             fstat(STDERR_FILENO, &status) == 0 && environment("JOURNAL_STREAM") == "\(status.st_dev):\(status.st_ino)"
@@ -59,7 +59,7 @@ package enum Output {
         write(prefix + text.replacing(bytes: "\n", with: "\n" + prefix) + "\n", to: STDERR_FILENO)
     }
 
-    package static func tinted(_ text: String, _ tone: Tone, colour: Bool = hasColour) -> String {
+    package static func coloured(_ text: String, _ tone: Tone, colour: Bool = hasColour) -> String {
         colour ? "\(escapeMarker)[\(tone.rawValue)m\(text)\(escapeMarker)[0m" : text
     }
 
@@ -73,7 +73,9 @@ package enum Output {
     /// Updates a progress counter on standard error, if that is a terminal.
     package static func showProgress(_ done: Int, of all: Int) {
         guard isatty(STDERR_FILENO) == 1 else { return }
-        writeUnescaped(Array("\r\(grouped(done)) of \(grouped(all))\(done == all ? "\n" : "")".utf8), to: STDERR_FILENO)
+        writeUnescaped(
+            Array("\r\(groupedDigits(done)) of \(groupedDigits(all))\(done == all ? "\n" : "")".utf8), to: STDERR_FILENO
+        )
     }
 
     /// Asks a question on the terminal. Returns true only for `y` or `yes`.
@@ -85,7 +87,7 @@ package enum Output {
 }
 
 /// Removes trailing spaces, and truncates the text to `width` characters with an ellipsis.
-package func cut(_ text: String, _ width: Int) -> String {
+package func truncatedLine(_ text: String, _ width: Int) -> String {
     func trimmed(_ text: some StringProtocol) -> String {
         String(text[..<(text.lastIndex { $0 != " " }.map(text.index(after:)) ?? text.startIndex)])
     }
@@ -97,7 +99,7 @@ package func cut(_ text: String, _ width: Int) -> String {
 package func printable(_ text: String) -> String { text.escapingScalars { $0.isTerminalControl ? "\u{fffd}" : nil } }
 
 /// Formats an integer with thousands separators: `1,204`.
-package func grouped(_ number: some BinaryInteger) -> String {
+package func groupedDigits(_ number: some BinaryInteger) -> String {
     var digits = String(number.magnitude)
     var groups: [String] = []
     while digits.count > 3 {
@@ -114,7 +116,7 @@ package func percentage(_ share: Double?) -> String {
     return tenths < 100 ? "\(tenths / 10).\(tenths % 10) %" : "\((tenths + 5) / 10) %"
 }
 
-package func span(_ seconds: Double?) -> String {
+package func formatSeconds(_ seconds: Double?) -> String {
     guard let seconds else { return "-" }
     return Duration.nanoseconds(Int64(min(max(seconds, 0), 9e9) * 1e9)).short
 }

@@ -1,16 +1,16 @@
 internal import Primitives
 
 /// Formats a rate with one decimal below 10, and as a whole number otherwise.
-package func rate(_ value: Double) -> String {
+package func formatRate(_ value: Double) -> String {
     if value > 0, value < 9.95 {
         let tenths = Int((value * 10).rounded())
         return "\(tenths / 10).\(tenths % 10)"
     }
-    return grouped(clampedInteger(value))
+    return groupedDigits(clampedInteger(value))
 }
 
-package func counted(_ count: Int, _ one: String, _ many: String? = nil) -> String {
-    "\(grouped(count)) \(count == 1 ? one : many ?? one + "s")"
+package func countWithNoun(_ count: Int, _ one: String, _ many: String? = nil) -> String {
+    "\(groupedDigits(count)) \(count == 1 ? one : many ?? one + "s")"
 }
 
 /// Joins the parts with ` · `, and starts a new line when a part would exceed the table width.
@@ -28,7 +28,7 @@ package func wrapped(_ parts: [String], lead: String, indent: String) -> [String
 }
 
 /// Wraps a text at spaces into lines of at most `width` characters.
-package func folded(_ text: String, _ width: Int) -> [String] {
+package func wordWrapped(_ text: String, _ width: Int) -> [String] {
     var lines = [""]
     for word in printable(text).split(separator: " ", omittingEmptySubsequences: false) {
         let last = lines[lines.count - 1]
@@ -51,7 +51,7 @@ package func briefDuration(_ seconds: Double) -> String {
     return whole < 86400 ? "\(whole / 3600)h" : "\(whole / 86400)d"
 }
 
-package func listed(_ names: [String]) -> String { names.listed() }
+package func formatList(_ names: [String]) -> String { names.listed() }
 
 /// A final line that names the nodes that did not respond; empty if all did.
 package func silentNodesLine(_ silent: [String]) -> String {

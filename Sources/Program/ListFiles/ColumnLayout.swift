@@ -4,37 +4,39 @@ internal import Primitives
 
 /// Decides what each column of a file means, and collects the questions that remain.
 struct ColumnLayout {
-    typealias Malformed = SeparatedTable.Malformed
+    typealias Malformed = DelimitedTable.Malformed
 
     /// In order of preference. `address` is last because it may be a postal address.
     static let addressHeadings = ["email", "emailaddress", "emailadresse", "email1", "mail", "recipient", "address"]
     private static let timeHeadings = ["at", "created", "createdat", "lastupdatetime", "date", "timestamp"]
-    private static let origins: Words = "recipient complaint operator application import never-subscribed unknown"
+    private static let optOutOrigins: WordSet =
+        "recipient complaint operator application import never-subscribed unknown"
 
     private(set) var columns: [ImportColumn]
     private(set) var questions: [ImportQuestion] = []
     private let content: ImportFile.Content
     private let options: ImportOptions
     /// The line of the header.
-    private let line: Int
+    private let headerLine: Int
 
     /// - Parameter isGarbled: Whether the encoding is unknown, so that only ASCII is readable.
     init(
-        _ surveys: [ColumnSurvey], of content: ImportFile.Content, _ options: ImportOptions, line: Int, isGarbled: Bool
+        _ surveys: [ColumnProfile], of content: ImportFile.Content, _ options: ImportOptions, headerLine: Int,
+        isGarbled: Bool
     ) throws(Malformed) {
         self.content = content
         self.options = options
-        self.line = line
+        self.headerLine = headerLine
         let headings = surveys.map(\.heading.text)
         columns = surveys.enumerated().map { index, survey in
             let text = survey.heading.text
             let isUsable = text.count <= 200 && printable(text) == text && headings.count { $0 == text } == 1
             return ImportColumn(
-                survey, reference: isUsable && (!isGarbled || text.allSatisfy(\.isASCII)) ? text : "#\(index + 1)")
+                survey, nameInOptions: isUsable && (!isGarbled || text.allSatisfy(\.isASCII)) ? text : "#\(index + 1)")
         }
         if content != .unsubscribes, headings == ["address", "user", "list", "at", "origin"] {
             throw Malformed(
-                line: line, text: "this is an export of unsubscribes", advice: ["use baton unsubscribes import"])
+                line: headerLine, text: "this is an export of unsubscribes", advice: ["use baton unsubscribes import"])
         }
         for (heading, use) in options.uses {
             for index in try indices(named: heading, by: "column") { columns[index].declaredUse = use }
@@ -42,8 +44,8 @@ struct ColumnLayout {
         try applyDeclaredConsent()
         try chooseAddress()
         chooseFields()
-        chooseRules()
-        let suspects = findSuspects()
+        chooseConsentRules()
+        let suspects = flagPossibleConsentColumns()
         dropMisleadingFields()
         if content == .contacts { try chooseAttributes(first: suspects) }
         for index in columns.indices {
@@ -56,42 +58,44 @@ struct ColumnLayout {
     private var headings: String { columns.prefix(100).map(\.heading).joined(separator: ", ") }
 
     private func indices(exactly text: String) -> [Int] {
-        columns.indices.filter { columns[$0].survey.heading.text == text }
+        columns.indices.filter { columns[$0].profile.heading.text == text }
     }
 
     private func indices(named text: String, by option: String) throws(Malformed) -> [Int] {
-        let name = SeparatedTable.name(text)
+        let name = DelimitedTable.normalizedName(text)
         let numbered = columns.indices.filter { text == "#\($0 + 1)" }
-        let similar = columns.indices.filter { columns[$0].survey.heading.name == name }
+        let similar = columns.indices.filter { columns[$0].profile.heading.normalizedName == name }
         if let found = [indices(exactly: text), numbered, similar].first(where: { !$0.isEmpty }) { return found }
-        throw Malformed(line: line, text: "--\(option): no column is named \(text); the columns are \(headings)")
+        throw Malformed(line: headerLine, text: "--\(option): no column is named \(text); the columns are \(headings)")
     }
 
-    private func openIndices(_ names: [String]) -> [Int] {
-        names.flatMap { name in columns.indices.filter { columns[$0].isOpen && columns[$0].survey.heading.name == name }
+    private func unassignedColumnIndices(_ names: [String]) -> [Int] {
+        names.flatMap { name in
+            columns.indices.filter { columns[$0].isUnassigned && columns[$0].profile.heading.normalizedName == name }
         }
     }
 
     // MARK: Fields
 
     private mutating func chooseAddress() throws(Malformed) {
-        let byContent = columns.indices.filter { columns[$0].isOpen && columns[$0].survey.hasAddresses }
-        let byHeading = openIndices(Self.addressHeadings)
+        let byContent = columns.indices.filter { columns[$0].isUnassigned && columns[$0].profile.hasAddresses }
+        let byHeading = unassignedColumnIndices(Self.addressHeadings)
         var address =
-            byHeading.first { columns[$0].survey.sample.contains { $0.contains(bytes: "@") } }
-            ?? byHeading.first { byContent.isEmpty || columns[$0].survey.heading.name.hasPrefix("email") }
+            byHeading.first { columns[$0].profile.sample.contains { $0.contains(bytes: "@") } }
+            ?? byHeading.first { byContent.isEmpty || columns[$0].profile.heading.normalizedName.hasPrefix("email") }
         if let name = options.addressColumn { address = try indices(named: name, by: "email-column")[0] }
         // The column of an account's owner repeats a few addresses.
-        let candidates = byContent.sorted { columns[$0].survey.sample.count > columns[$1].survey.sample.count }
+        let candidates = byContent.sorted { columns[$0].profile.sample.count > columns[$1].profile.sample.count }
         if address == nil, candidates.count > 1 {
-            let shown = candidates.map { "\(columns[$0].title) \(grouped(columns[$0].survey.addresses))" }
+            let shown = candidates.map { "\(columns[$0].title) \(groupedDigits(columns[$0].profile.addressCount))" }
             questions.append(
                 ImportQuestion(
                     "several columns have addresses: " + shown.joined(separator: " · "),
-                    .choice(candidates.map { ImportOption("email-column", columns[$0].reference) })))
+                    .choice(candidates.map { ImportOption("email-column", columns[$0].nameInOptions) })))
         }
         guard let address = address ?? candidates.first else {
-            throw Malformed(line: line, text: "name the column with the addresses with --email-column: \(headings)")
+            throw Malformed(
+                line: headerLine, text: "name the column with the addresses with --email-column: \(headings)")
         }
         columns[address].field = .address
         columns[address].declaredUse = nil
@@ -107,8 +111,8 @@ struct ColumnLayout {
             case .suppressions: plain([.cause, .reason, .upstream, .until])
             }
         for (field, names) in fields {
-            let index = openIndices(names).first {
-                field != .origin || columns[$0].survey.sample.allSatisfy(Self.origins.has)
+            let index = unassignedColumnIndices(names).first {
+                field != .origin || columns[$0].profile.sample.allSatisfy(Self.optOutOrigins.has)
             }
             if let index { columns[index].field = field }
         }
@@ -118,7 +122,9 @@ struct ColumnLayout {
         // If the file also lists subscribers, a creation time is the time of the sign-up, not of an opt-out.
         let isMixed = columns.contains(where: \.hasSubscribers)
         for (index, column) in columns.enumerated() {
-            if isMixed, column.field == .at, column.survey.heading.name != "at" { columns[index].field = nil }
+            if isMixed, column.field == .at, column.profile.heading.normalizedName != "at" {
+                columns[index].field = nil
+            }
             // Unsubscribes store no reason. The column was mapped to `reason` only to avoid mistaking it for a status.
             if content == .unsubscribes, column.field == .reason { columns[index].field = nil }
         }
@@ -128,49 +134,50 @@ struct ColumnLayout {
 
     private mutating func applyDeclaredConsent() throws(Malformed) {
         var texts: [Int: [String]] = [:]
-        for text in options.consents {
+        for text in options.consentDeclarations {
             let heading =
-                columns.map(\.survey.heading.text).first { text.hasPrefix(bytes: $0 + "=") } ?? text.split(
+                columns.map(\.profile.heading.text).first { text.hasPrefix(bytes: $0 + "=") } ?? text.split(
                     atFirst: "=")?.before ?? ""
             for index in try indices(named: heading, by: "consent") {
                 texts[index, default: []].append(text.removing(prefix: heading + "=") ?? "")
             }
         }
         for (index, given) in texts {
-            let survey = columns[index].survey
+            let survey = columns[index].profile
             let declared = DeclaredConsent(given, among: survey.sample, of: content)
             columns[index].rule = ConsentRule(declared)
-            let unused = declared.unused(among: survey.sample + (survey.blank > 0 ? [""] : []))
+            let unused = declared.unmatchedPatterns(among: survey.sample + (survey.blankCount > 0 ? [""] : []))
             guard survey.isSampleComplete, let value = unused.values.first else { continue }
             let text = "--consent: no cell of \(columns[index].title) is \"\(value)\"; it has \(survey.summary)"
-            if unused.isAll { throw Malformed(line: line, text: text) }
+            if unused.isAll { throw Malformed(line: headerLine, text: text) }
             columns[index].warnings.append(text)
         }
     }
 
-    private mutating func chooseRules() {
+    private mutating func chooseConsentRules() {
         let isOwnExport = ["unsubscribed", ContactExport.originHeading].allSatisfy { !indices(exactly: $0).isEmpty }
         let hasEmailOptOut = columns.contains {
-            $0.survey.heading.name.contains(bytes: "email") && ConsentRule($0.survey.heading)?.kind == .optOut
+            $0.profile.heading.normalizedName.contains(bytes: "email")
+                && ConsentRule($0.profile.heading)?.kind == .optOut
         }
-        for (index, column) in columns.enumerated() where column.isOpen {
-            let survey = column.survey
-            if isOwnExport, survey.heading.name != "unsubscribed",
+        for (index, column) in columns.enumerated() where column.isUnassigned {
+            let survey = column.profile
+            if isOwnExport, survey.heading.normalizedName != "unsubscribed",
                 survey.consentRule != nil || survey.mayExpressConsent(beside: [.status])
             {
                 // Other consent columns are left over from earlier imports.
-                let option = ImportOption.column(column.reference, survey.consentRule?.kind.rawValue ?? "opt-out")
+                let option = ImportOption.column(column.nameInOptions, survey.consentRule?.kind.rawValue ?? "opt-out")
                 columns[index].declaredUse = .text
                 columns[index].warnings.append(
                     "\(column.heading) is not read as consent, because baton's export has that in the column unsubscribed; "
                         + "if you have edited it, add \(option)")
             } else if survey.heading.mayBePostal && hasEmailOptOut
-                || isOwnExport && survey.numbers.unclearValue(among: survey.filled) != nil
+                || isOwnExport && survey.numbers.unclearValue(among: survey.filledCount) != nil
             {
                 columns[index].declaredUse = .text
-            } else if survey.heading.mayBePostal, survey.filled > 0 {
+            } else if survey.heading.mayBePostal, survey.filledCount > 0 {
                 columns[index].warnings.append(
-                    "\(column.heading) is read as an opt-out; if it is about letters, add \(ImportOption.column(column.reference, "text"))"
+                    "\(column.heading) is read as an opt-out; if it is about letters, add \(ImportOption.column(column.nameInOptions, "text"))"
                 )
             }
         }
@@ -180,23 +187,24 @@ struct ColumnLayout {
     }
 
     /// Asks about each unexplained column that may express consent, and returns those.
-    private mutating func findSuspects() -> [Int] {
+    private mutating func flagPossibleConsentColumns() -> [Int] {
         // A file with origins is Baton's own export. It marks contacts who never subscribed, as a status column does.
         let known = columns.compactMap { $0.field == .origin ? .status : $0.rule?.kind }
         var suspects: [Int] = []
-        for (index, column) in columns.enumerated() where column.isOpen {
-            let advice = "if it marks an opt-out, add \(ImportOption.column(column.reference, "opt-out"))"
+        for (index, column) in columns.enumerated() where column.isUnassigned {
+            let advice = "if it marks an opt-out, add \(ImportOption.column(column.nameInOptions, "opt-out"))"
             // Without a consent column, a team keeps its opt-outs as notes.
             let hasNotes =
-                content == .contacts && known.isEmpty && column.survey.sample.contains(where: FormAnswers.refusesMail)
-            if hasNotes || column.survey.mayExpressConsent(beside: known) {
+                content == .contacts && known.isEmpty
+                && column.profile.sample.contains(where: YesNoAnswerDetector.refusesMail)
+            if hasNotes || column.profile.mayExpressConsent(beside: known) {
                 if !options.declaresConsent { suspects.append(index) }
-                guard column.survey.heading.suggestsEnding else { continue }
+                guard column.profile.heading.suggestsOptOut else { continue }
                 columns[index].warnings.append("\(column.heading) is not read as consent; \(advice)")
-            } else if content == .contacts, column.survey.hasUnexplainedDates {
+            } else if content == .contacts, column.profile.hasUnexplainedDates {
                 columns[index].warnings.append("\(column.heading): only some rows have a date; \(advice)")
-            } else if known.isEmpty, !options.declaresConsent, column.survey.filled == 0,
-                ConsentRule(column.survey.heading)?.kind == .optIn
+            } else if known.isEmpty, !options.declaresConsent, column.profile.filledCount == 0,
+                ConsentRule(column.profile.heading)?.kind == .optIn
             {
                 columns[index].warnings.append("\(column.heading) is empty in every row, so it is not read as consent")
             }
@@ -209,31 +217,33 @@ struct ColumnLayout {
 
     /// - Parameter suspects: The columns that may become consent columns, which are always kept.
     private mutating func chooseAttributes(first suspects: [Int]) throws(Malformed) {
-        var kept = options.kept.isEmpty ? Set(columns.indices) : []
-        for text in options.kept {
+        var kept = options.keptColumns.isEmpty ? Set(columns.indices) : []
+        for text in options.keptColumns {
             for name in indices(exactly: text).isEmpty ? text.split(bytes: ",") : [text] {
                 kept.formUnion(try indices(named: name, by: "keep"))
             }
         }
         var taken = Set(Contact.reservedNames)
         for (index, column) in columns.enumerated() where column.field == nil && !column.isIgnored {
-            guard column.rule == nil || column.survey.heading.name != "unsubscribed" else { continue }
-            let converted = Contact.attributeName(forHeading: column.survey.heading.text)
+            guard column.rule == nil || column.profile.heading.normalizedName != "unsubscribed" else { continue }
+            let converted = Contact.attributeName(forHeading: column.profile.heading.text)
             let base = converted.isEmpty ? "column_\(index + 1)" : converted
-            var (name, number) = (base.truncated(toBytes: Contact.maximumName), 1)
+            var (name, number) = (base.truncated(toBytes: Contact.maximumAttributeNameLength), 1)
             while !taken.insert(name.lowercased()).inserted {
                 number += 1
-                name = "\(base.truncated(toBytes: Contact.maximumName - 5))_\(number)"
+                name = "\(base.truncated(toBytes: Contact.maximumAttributeNameLength - 5))_\(number)"
             }
-            if column.survey.filled > 0, kept.contains(index) || column.rule != nil { columns[index].attribute = name }
+            if column.profile.filledCount > 0, kept.contains(index) || column.rule != nil {
+                columns[index].attribute = name
+            }
         }
         let attributes = columns.indices.filter { columns[$0].attribute != nil }
         guard attributes.count > Contact.maximumAttributes else { return }
         func rank(_ index: Int) -> Int {
-            columns[index].rule != nil || suspects.contains(index) ? .max : columns[index].survey.filled
+            columns[index].rule != nil || suspects.contains(index) ? .max : columns[index].profile.filledCount
         }
         let names = attributes.sorted { rank($0) > rank($1) }.prefix(Contact.maximumAttributes).sorted().map {
-            columns[$0].reference.contains(bytes: ",") ? "#\($0 + 1)" : columns[$0].reference
+            columns[$0].nameInOptions.contains(bytes: ",") ? "#\($0 + 1)" : columns[$0].nameInOptions
         }
         questions.append(
             ImportQuestion(

@@ -28,11 +28,11 @@ struct ConsentRule {
 
     let kind: Kind
     /// What "no" means in an opt-in column.
-    private var refusal = Consent.neverSubscribed
+    private var meaningOfNo = Consent.neverSubscribed
     /// What the value "active" means. Under the plain heading `Status` it may describe a customer's account, not an opt-in.
-    private var active = Consent.subscribed
-    private var blank: Consent? = .unstated
-    /// The meanings given with `--value`, keyed by the value as `word` normalises it.
+    private var meaningOfActive = Consent.subscribed
+    private var meaningOfBlank: Consent? = .unstated
+    /// The meanings given with `--value`, keyed by the value as `normalizedValue` normalises it.
     private var meanings: [String: Consent] = [:]
     private(set) var declared: DeclaredConsent?
     /// The meaning of a value that is not understood.
@@ -47,19 +47,19 @@ struct ConsentRule {
 
     /// Nil unless every word of the heading is recognised, because an unknown word could reverse its meaning.
     init?(_ heading: Heading) {
-        switch heading.name {
+        switch heading.normalizedName {
         case "emaildisabled", "cleantime", "deletedat", "invalidemailaddress", "emailaddressquarantined": kind = .optOut
-        case _ where heading.name.hasPrefix("optedoutofemail"): kind = .optOut
+        case _ where heading.normalizedName.hasPrefix("optedoutofemail"): kind = .optOut
         case "emailsuppressions", "suppressionreason", "emailhardbouncereason": kind = .reason
         case "newsletter", "marketing", "emailmarketing": kind = .optIn
         case "marketingcontactstatus":
             (kind, meanings) = (.status, ["marketingcontact": .unstated, "nonmarketingcontact": .neverSubscribed])
-        case _ where Words.optOutHeadings.has(heading.core): kind = .optOut
-        case _ where Words.time.hasAny(of: heading.words): return nil
-        case _ where heading.core == "subscribed": (kind, refusal) = (.optIn, .unsubscribed)
-        case _ where Words.optInHeadings.has(heading.core): kind = .optIn
-        case _ where Words.statusHeadings.has(heading.core):
-            (kind, active) = (.status, heading.words.count == 1 ? .unstated : .subscribed)
+        case _ where WordSet.optOutHeadings.has(heading.nameWithoutFiller): kind = .optOut
+        case _ where WordSet.timeHeadingWords.hasAny(of: heading.words): return nil
+        case _ where heading.nameWithoutFiller == "subscribed": (kind, meaningOfNo) = (.optIn, .unsubscribed)
+        case _ where WordSet.optInHeadings.has(heading.nameWithoutFiller): kind = .optIn
+        case _ where WordSet.statusHeadings.has(heading.nameWithoutFiller):
+            (kind, meaningOfActive) = (.status, heading.words.count == 1 ? .unstated : .subscribed)
         default: return nil
         }
     }
@@ -70,18 +70,18 @@ struct ConsentRule {
     mutating func adapt(to values: [String], meanings given: [String: Consent], isAlone: Bool) {
         for (word, meaning) in given {
             // A `--value` meant for a status code, such as 1, must not reverse yes and no in a Boolean column.
-            let isAnswer = Words.yes.has(word) || Words.no.has(word) || word.isEmpty && kind != .optIn
+            let isAnswer = WordSet.yes.has(word) || WordSet.no.has(word) || word.isEmpty && kind != .optIn
             if kind != .status, isAnswer, let own = consent(word) {
                 guard meaning > own, isAlone || own == .neverSubscribed else { continue }
             }
             meanings[word] = meaning
         }
         if kind == .optIn || kind == .status, values.contains(where: { consent($0) == .subscribed }) {
-            blank = .neverSubscribed
+            meaningOfBlank = .neverSubscribed
         } else if kind == .optIn {
-            blank = nil
+            meaningOfBlank = nil
         }
-        if Words.unsubscribed.hasAny(of: values.map(Self.word)) { active = .subscribed }
+        if WordSet.unsubscribed.hasAny(of: values.map(Self.normalizedValue)) { meaningOfActive = .subscribed }
     }
 
     /// Gives unknown values a meaning, once the operator has declared the consent. Under an opt-out heading they never allow mail.
@@ -93,49 +93,49 @@ struct ConsentRule {
     func consent(_ value: String) -> Consent? { declared?.consent(value) ?? meaning(of: value) ?? fallback }
 
     private func meaning(of value: String) -> Consent? {
-        let word = Self.word(value)
+        let word = Self.normalizedValue(value)
         if let meaning = meanings[word] { return meaning }
-        if word.isEmpty { return blank }
-        if kind == .reason { return Words.no.has(word) ? .unstated : .unsubscribed }
+        if word.isEmpty { return meaningOfBlank }
+        if kind == .reason { return WordSet.no.has(word) ? .unstated : .unsubscribed }
         let isYes: Bool
         switch word {
-        case Words.unsubscribed: return .unsubscribed
-        case Words.neverSubscribed: return .neverSubscribed
-        case Words.subscribed: return .subscribed
-        case Words.active where kind != .optOut: return active
-        case Words.ended where kind != .optOut: return .unsubscribed
-        case Words.pending where kind != .optOut: return .neverSubscribed
+        case WordSet.unsubscribed: return .unsubscribed
+        case WordSet.neverSubscribed: return .neverSubscribed
+        case WordSet.subscribed: return .subscribed
+        case WordSet.activeStatuses where kind != .optOut: return meaningOfActive
+        case WordSet.inactiveStatuses where kind != .optOut: return .unsubscribed
+        case WordSet.pendingStatuses where kind != .optOut: return .neverSubscribed
         // A numeric status is ambiguous, because each service uses its own numbers.
         case _ where kind == .status && word.allSatisfy(\.isNumber): return nil
-        case Words.yes: isYes = true
-        case Words.no: isYes = false
+        case WordSet.yes: isYes = true
+        case WordSet.no: isYes = false
         case _ where kind == .status: return nil
         case _ where WrittenDate(value, allowingNumbers: true) != nil: isYes = true
         default:
             // Brevo and Klaviyo list channels: `['email_marketing', 'sms_marketing']`.
             let channels = Heading(value).words.filter { !["marketing", "transactional", "web"].contains($0) }
-            guard !channels.isEmpty, channels.allSatisfy({ $0 == "email" || Words.otherChannels.has($0) }) else {
+            guard !channels.isEmpty, channels.allSatisfy({ $0 == "email" || WordSet.otherChannels.has($0) }) else {
                 return nil
             }
             isYes = channels.contains("email")
         }
         if kind == .optOut { return isYes ? .unsubscribed : .unstated }
-        return isYes ? active : refusal
+        return isYes ? meaningOfActive : meaningOfNo
     }
 
     /// Whether a never-subscribed value is an explicit no, as opposed to `pending` or a missing status.
     func isRefusal(_ value: String) -> Bool {
-        let word = Self.word(value)
-        return word.isEmpty ? kind == .optIn : !Words.pending.has(word)
+        let word = Self.normalizedValue(value)
+        return word.isEmpty ? kind == .optIn : !WordSet.pendingStatuses.has(word)
     }
 
     /// Lowercases a value and strips punctuation; empty for a null value. Symbols are kept, so a check mark is not blank.
-    static func word(_ value: String) -> String {
+    static func normalizedValue(_ value: String) -> String {
         if ["", "-", "[]", "\\N"].contains(value) || value.hasPrefix("0000-00-00") { return "" }
         if let number = Double(value), number.isFinite { return number == 0 ? "0" : number == 1 ? "1" : value }
-        let name = SeparatedTable.name(value)
+        let name = DelimitedTable.normalizedName(value)
         if name.isEmpty { return String(value.unicodeScalars.filter { !$0.properties.isVariationSelector }) }
-        return Words.empty.has(name) ? "" : name
+        return WordSet.nullValues.has(name) ? "" : name
     }
 }
 
@@ -143,31 +143,34 @@ struct ConsentRule {
 struct Heading {
     let text: String
     /// The heading in lower case, with only its letters and digits.
-    let name: String
+    let normalizedName: String
     let words: [String]
     /// `name` without the words that add nothing: `Unsubscribed from all email` becomes `unsubscribed`.
-    let core: String
+    let nameWithoutFiller: String
 
     init(_ text: String) {
         let spaced = zip(" " + text, text).map { $0.isLowercase && $1.isUppercase ? " \($1)" : "\($1)" }.joined()
         words = spaced.lowercased().replacing(bytes: "whats app", with: "whatsapp")
             .split { !$0.isLetter && !$0.isNumber }.map(String.init)
-        (self.text, name) = (text, words.joined())
-        core = words.filter { !Words.filler.has($0) && !Words.time.has($0) }.joined()
+        (self.text, normalizedName) = (text, words.joined())
+        nameWithoutFiller = words.filter { !WordSet.filler.has($0) && !WordSet.timeHeadingWords.has($0) }.joined()
     }
 
     /// In many CRMs, "Do Not Mail" is about letters.
-    var mayBePostal: Bool { name == "donotmail" }
+    var mayBePostal: Bool { normalizedName == "donotmail" }
 
     var isOptInTime: Bool {
-        Words.time.hasAny(of: words)
-            && ["optin", "optedin", "subscribed", "subscription", "resubscribed"].contains(core)
+        WordSet.timeHeadingWords.hasAny(of: words)
+            && ["optin", "optedin", "subscribed", "subscription", "resubscribed"].contains(nameWithoutFiller)
     }
 
-    var isHarmless: Bool { Words.harmless.hasAny(of: words) && !Words.mailStems.occurs(in: name) }
+    var isUnrelatedToConsent: Bool {
+        WordSet.nonConsentHeadingWords.hasAny(of: words) && !WordSet.mailStems.occurs(in: normalizedName)
+    }
 
-    var suggestsEnding: Bool {
-        Words.leavingStems.occurs(in: name) || Words.endingStems.occurs(in: name) || Words.endings.hasAny(of: words)
-            || Words.doNotContact.hasAny(of: words)
+    var suggestsOptOut: Bool {
+        WordSet.optOutStems.occurs(in: normalizedName) || WordSet.cancellationStems.occurs(in: normalizedName)
+            || WordSet.cancellationWords.hasAny(of: words)
+            || WordSet.doNotContact.hasAny(of: words)
     }
 }

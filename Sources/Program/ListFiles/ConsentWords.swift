@@ -1,7 +1,7 @@
 internal import Primitives
 
-/// A set of words or stems, written as `SeparatedTable.name` spells them: in lower case, without spaces and punctuation.
-struct Words: ExpressibleByStringLiteral {
+/// A set of words or stems, written as `DelimitedTable.normalizedName` spells them: in lower case, without spaces and punctuation.
+struct WordSet: ExpressibleByStringLiteral {
     private let all: Set<String>
 
     init(stringLiteral text: String) { all = Set(text.split(whereSeparator: \.isWhitespace).map(String.init)) }
@@ -10,65 +10,68 @@ struct Words: ExpressibleByStringLiteral {
     func hasAny(of words: [String]) -> Bool { words.contains(where: all.contains) }
 
     func occurs(in text: String) -> Bool { all.contains { text.contains(bytes: $0) } }
-    func begins(_ text: String) -> Bool { all.contains { text.hasPrefix(bytes: $0) } }
+    func containsPrefixOf(_ text: String) -> Bool { all.contains { text.hasPrefix(bytes: $0) } }
 
-    static func ~= (words: Words, word: String) -> Bool { words.has(word) }
+    static func ~= (words: WordSet, word: String) -> Bool { words.has(word) }
 }
 
 /// The vocabulary of consent in other services' exports and in spreadsheets (`importing.md`, 'Consent').
-extension Words {
+extension WordSet {
     // MARK: Values
 
-    static let yes: Words = """
+    static let yes: WordSet = """
         true t yes y 1 on x checked ✓ ✔ ✅ ☑ wahr ja j oui vrai sí si sì verdadero vero sim verdadeiro waar sant kyllä tak
         prawda ano áno igen da evet ya jah jā taip ναι да так истина כן نعم بله हाँ ใช่ có はい 是 예 네
         """
-    static let no: Words = """
+    static let no: WordSet = """
         false f no n 0 off unchecked ☐ falsch nein non faux falso não nao nee onwaar nej nei falskt ei nie fałsz ne nem nu
         hayır tidak nē όχι нет ні не ложь לא لا خیر नहीं ไม่ không いいえ 否 아니요 아니오
         """
-    static let empty: Words = "null none na nan nil"
-    static let subscribed: Words = """
+    static let nullValues: WordSet = "null none na nan nil"
+    static let subscribed: WordSet = """
         subscribed optedin optin angemeldet abonniert abonné abonnée suscrito iscritto inscrito ingeschreven
         """
-    static let unsubscribed: Words = """
+    static let unsubscribed: WordSet = """
         unsubscribed unsubscribe unsub optedout optout cleaned bounced hardbounce hardbounced complained complaint spam
         junk blocklisted blacklisted suppressed undeliverable donotemail donotmail donotcontact abgemeldet ausgetragen
         désabonné désabonnée désinscrit désinscrite desuscrito disiscritto descadastrado uitgeschreven afgemeld
         """
-    static let neverSubscribed: Words = "neversubscribed nonsubscribed notsubscribed"
-    /// The words in `active`, `ended` and `pending` also describe orders and accounts, so they count only in a consent column.
-    static let active: Words = """
+    static let neverSubscribed: WordSet = "neversubscribed nonsubscribed notsubscribed"
+    /// The words in `activeStatuses`, `inactiveStatuses` and `pendingStatuses` also describe orders and accounts, so they count only in a consent column.
+    static let activeStatuses: WordSet = """
         active confirmed enabled cold regular premium gifted trialed churning churned unpaid pastdue aktiv actif activo
         attivo ativo actief
         """
-    static let ended: Words = "cancelled canceled inactive blocked removed deleted archived invalid bounce inaktiv"
+    static let inactiveStatuses: WordSet =
+        "cancelled canceled inactive blocked removed deleted archived invalid bounce inaktiv"
     /// Beginnings of values that refuse something, such as `Do Not Allow`.
-    static let refusals: Words = """
+    static let refusalPrefixes: WordSet = """
         donot dont notallow disallow deny denied declin refus forbid withdr revok objected nomail noemail nocontact
         nobulk nopromo spamreport markedasspam reportedspam abgelehnt verweiger nichterlaub
         """
-    static let pending: Words = "pending unconfirmed unactivated validating needsattention paused transactional"
+    static let pendingStatuses: WordSet =
+        "pending unconfirmed unactivated validating needsattention paused transactional"
 
     // MARK: Headings
 
     /// Words that do not change the meaning of a heading.
-    static let filler: Words = "e email emails mail marketing newsletter newsletters is has to from of for all hs"
-    static let time: Words = "at on date time timestamp since am"
-    static let updates: Words = "first last updated changed"
-    static let optOutHeadings: Words = """
+    static let filler: WordSet = "e email emails mail marketing newsletter newsletters is has to from of for all hs"
+    static let timeHeadingWords: WordSet = "at on date time timestamp since am"
+    static let updateHeadingWords: WordSet = "first last updated changed"
+    static let optOutHeadings: WordSet = """
         unsubscribed unsubscribe unsubscription unsub optout optedout donot donotcontact blacklisted blocklisted
         suppressed abgemeldet désabonné désinscrit
         """
-    static let optInHeadings: Words = "accepts optin optedin consent consented permission einwilligung consentement"
-    static let statusHeadings: Words = """
+    static let optInHeadings: WordSet = "accepts optin optedin consent consented permission einwilligung consentement"
+    static let statusHeadings: WordSet = """
         status subscriptionstatus subscriberstatus subscribertype consentstatus optinstatus statut
         """
-    static let otherChannels: Words = "sms whatsapp push phone call calls fax text cookie cookies"
+    static let otherChannels: WordSet = "sms whatsapp push phone call calls fax text cookie cookies"
     /// Heading words of columns that hold only metadata about consent, such as `OPTIN_IP`.
-    static let details: Words = "ip url link token id source method campaign country tier name count rate"
+    static let metadataHeadingWords: WordSet =
+        "ip url link token id source method campaign country tier name count rate"
     /// Heading words of Boolean and status columns that are unrelated to consent.
-    static let harmless: Words = """
+    static let nonConsentHeadingWords: WordSet = """
         is has vip test tax paid premium free plan tier trial customer member staff employee admin wholesale business
         company b2b student loyalty order orders purchases payment shipping lead marital total count number n id score
         rating points age children visits opens clicks opened clicked sent activity country cc language locale city
@@ -76,15 +79,15 @@ extension Words {
         region gender sex name size gmtoff dstoff kunde stammkunde land stadt ort anrede pays país ville город пол 性別 性别
         paese kraj země ülke страна 国 国家 국가 nationality herkunft
         """
-    /// Stems that suggest that a Boolean column is about consent, even if its heading has a `harmless` word.
-    static let mailStems: Words = """
+    /// Stems that suggest that a Boolean column is about consent, even if its heading has a `nonConsentHeadingWords` word.
+    static let mailStems: WordSet = """
         mail contact kontakt market news promo offer send receiv activ abled valid confirm verif delet remov agree accept
         allow left cancel stop ban mute exclu dnc dnd paus archiv reach
         """
-    static let statusStems: Words =
+    static let statusStems: WordSet =
         "status statut stato estado état stav tila állapot durum статус состояние ステータス 状态 狀態 상태"
     /// Stems that suggest an opt-out, in a heading or a value.
-    static let leavingStems: Words = """
+    static let optOutStems: WordSet = """
         unsub optout optedout donotmail donotemail donotcontact donotsend nonewsletter nomarketing blacklist blocklist
         abgemeld abmeld abbestell widerruf widerspr keinewerbung keinnewsletter désabonn desabonn désinscri desinscri
         desuscri dadodebaja disiscri descadastr uitgeschr afgemeld afmeld avmeld avregistr avprenum wypisan rezygnac odhlá
@@ -92,20 +95,20 @@ extension Words {
         ausgetragen werbeverbot 退会
         """
     /// Stems and words that suggest an opt-out in a date column's heading, or in a file's title.
-    static let endingStems: Words = """
+    static let cancellationStems: WordSet = """
         remov withdr revok revoc cancel archiv delet deactiv disabl inactiv terminat exclu churn suppress bounce complain
         kündig kuendig gelöscht austritt verbot sperr résili supprim retrait annul elimin opgezegd verwijderd удал отказ
         解約 解除 停止 削除 注销 탈퇴 해지
         """
-    static let endings: Words = "stop stopped left leave leaving quit banned blocked cleaned objected"
+    static let cancellationWords: WordSet = "stop stopped left leave leaving quit banned blocked cleaned objected"
     /// Abbreviations of "do not contact", "do not disturb", "do not email" and "do not mail".
-    static let doNotContact: Words = "dnc dnd dne dnm"
+    static let doNotContact: WordSet = "dnc dnd dne dnm"
     /// Heading stems of date columns that do not record opt-outs.
-    static let ordinaryDates: Words = """
+    static let nonOptOutDateStems: WordSet = """
         birth geburt creat added join sign regist confirm optin consent subscri updat chang modif order purchas open click
         """
     /// Stems that suggest consent, in a heading.
-    static let consentStems: Words = """
+    static let consentStems: WordSet = """
         subscri optin optedin consen permiss newsletter marketing mailinglist mailable suppress bounce complain spam
         bulkmail bulkemail mailpref contactpref communicationpref blocked quarantin donot gdpr dsgvo rgpd rodo lgpd kvkk
         einwillig einverst zustimm erlaub werbung sperr angemeld

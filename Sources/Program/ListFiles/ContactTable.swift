@@ -8,13 +8,13 @@ package struct ContactTable: Sendable {
         package let id: String
         package let wantsMail: Bool
         /// The position of this contact's JSON in `json`.
-        let range: Range<Int>
+        let jsonRange: Range<Int>
     }
 
     /// The rows sorted by id, because nodes store them fastest in that order. Rows with the same id keep their order in the file.
     package private(set) var rows: [Row] = []
     private var json: [UInt8] = []
-    package private(set) var refused: [(line: Int, text: String)] = []
+    package private(set) var rejectedRows: [(line: Int, text: String)] = []
     package private(set) var attributes: [String] = []
 
     package init(_ file: ImportFile, key: String, subscribers: Subscribers? = nil) throws {
@@ -25,7 +25,7 @@ package struct ContactTable: Sendable {
     }
 
     /// Removes the rows that would bring mail to these contacts. Their opt-outs are still recorded.
-    package mutating func leaveOut(_ ids: Set<String>) { rows.removeAll { $0.wantsMail && ids.contains($0.id) } }
+    package mutating func excludeContacts(_ ids: Set<String>) { rows.removeAll { $0.wantsMail && ids.contains($0.id) } }
 
     /// Splits the rows into requests. The node limits a request's size and its number of values.
     package func batches(maximumCount: Int) -> [ArraySlice<Row>] {
@@ -33,7 +33,7 @@ package struct ContactTable: Sendable {
         while !rest.isEmpty {
             var size = 0
             var batch = rest.prefix(maximumCount).prefix { row in
-                size += row.range.count
+                size += row.jsonRange.count
                 return size <= 1 << 20
             }
             // Keep a contact's rows in one batch, because an opt-out overrides other rows only within the same request.
@@ -47,13 +47,13 @@ package struct ContactTable: Sendable {
     }
 
     package func json(of rows: ArraySlice<Row>) -> JSON {
-        .list(rows.map { .literal(String(decoding: json[$0.range], as: UTF8.self)) })
+        .list(rows.map { .literal(String(decoding: json[$0.jsonRange], as: UTF8.self)) })
     }
 
     private mutating func add(
         _ row: ImportFile.Row, _ names: [String?], _ subscribers: Subscribers?, key: String
     ) {
-        if let defect = row.defect { return refused.append((row.line, defect)) }
+        if let defect = row.defect { return rejectedRows.append((row.line, defect)) }
         var contact = ContactRequest(
             address: row.address, attributes: [], consent: row.consent ?? .unstated, origin: row.origin,
             time: row.fields[.at], isRefusal: row.isRefusal)
@@ -65,14 +65,14 @@ package struct ContactTable: Sendable {
         // Check the size before sending, because one oversized row would make the node reject its whole request.
         guard contact.attributes.reduce(row.address.utf8.count, { $0 + $1.value.utf8.count }) <= Contact.maximumSize
         else {
-            let remark = contact.consent >= .neverSubscribed ? ImportFile.skippedOptOut : ""
-            return refused.append((row.line, "the row has more than \(Contact.maximumSize) bytes" + remark))
+            let remark = contact.consent >= .neverSubscribed ? ImportFile.skippedOptOutWarning : ""
+            return rejectedRows.append((row.line, "the row has more than \(Contact.maximumSize) bytes" + remark))
         }
         let start = json.count
         json += contact.json.bytes
         rows.append(
             Row(
                 line: row.line, id: Contact.id(of: row.address, key: key),
-                wantsMail: contact.consent < .neverSubscribed, range: start..<json.count))
+                wantsMail: contact.consent < .neverSubscribed, jsonRange: start..<json.count))
     }
 }

@@ -4,7 +4,7 @@ internal import Primitives
 struct DeclaredConsent {
     private let patterns: [String]
     private let isNegated: Bool
-    private let agreement, refusal: Consent
+    private let consentIfAgreed, consentIfRefused: Consent
 
     /// - Parameters:
     ///   - texts: What each option for the column has after its `=`.
@@ -17,26 +17,26 @@ struct DeclaredConsent {
         }
         .map { $0.trimmingScalars { $0 == " " }.lowercased() }
         // If a blank or a no allows mail, the column records objections, and says nothing about an opt-in.
-        let isOptOut = isNegated || patterns.allSatisfy { $0.isEmpty || Words.no.has($0) }
-        agreement = isOptOut ? .unstated : .subscribed
-        refusal = isOptOut || content != .contacts ? .unsubscribed : .neverSubscribed
+        let isOptOut = isNegated || patterns.allSatisfy { $0.isEmpty || WordSet.no.has($0) }
+        consentIfAgreed = isOptOut ? .unstated : .subscribed
+        consentIfRefused = isOptOut || content != .contacts ? .unsubscribed : .neverSubscribed
     }
 
     func consent(_ value: String) -> Consent {
         let isListed = patterns.contains { Self.matches($0, value) }
-        guard isListed == isNegated else { return value.isEmpty ? .unstated : agreement }
+        guard isListed == isNegated else { return value.isEmpty ? .unstated : consentIfAgreed }
         if value.isEmpty { return .neverSubscribed }
-        return Words.unsubscribed.has(ConsentRule.word(value)) ? .unsubscribed : refusal
+        return WordSet.unsubscribed.has(ConsentRule.normalizedValue(value)) ? .unsubscribed : consentIfRefused
     }
 
     /// The given values that no cell has, and whether that is all of them.
-    func unused(among values: [String]) -> (values: [String], isAll: Bool) {
+    func unmatchedPatterns(among values: [String]) -> (values: [String], isAll: Bool) {
         let unused = patterns.filter { pattern in !values.contains { Self.matches(pattern, $0) } }
         return (unused, unused.count == patterns.count)
     }
 
     private static func matches(_ pattern: String, _ value: String) -> Bool {
-        if pattern == "*" { return !ConsentRule.word(value).isEmpty }
+        if pattern == "*" { return !ConsentRule.normalizedValue(value).isEmpty }
         guard let part = pattern.removing(prefix: "*")?.removing(suffix: "*"), !part.isEmpty else {
             return value.lowercased() == pattern
         }

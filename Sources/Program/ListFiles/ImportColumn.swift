@@ -3,35 +3,35 @@ internal import Primitives
 
 /// One column of an imported file, and its meaning as inferred from its heading, its content and the options.
 struct ImportColumn {
-    let survey: ColumnSurvey
+    let profile: ColumnProfile
     /// How an option names the column: by its heading, or else as `#` and its number.
-    let reference: String
+    let nameInOptions: String
     let isOptInTime: Bool
     var field: ImportFile.Field?
     var rule: ConsentRule?
-    var declaredUse: ImportOptions.Use?
+    var declaredUse: ImportOptions.ColumnUse?
     /// The name under which the column's values are stored with the contacts; nil if they are not.
     var attribute: String?
     var warnings: [String] = []
     private var isDate = false
-    private var order: WrittenDate.Order?
+    private var dateOrder: WrittenDate.Order?
     /// Caches the consent of each sampled value, so that not every cell has to be parsed.
-    private var known: [String: Consent] = [:]
-    private var counts: [String: Int] = [:]
+    private var consentCache: [String: Consent] = [:]
+    private var consentCounts: [String: Int] = [:]
     /// The first cell that the rule does not understand.
-    private var unclear: (line: Int, text: String)?
+    private var firstUnclearCell: (line: Int, text: String)?
 
-    init(_ survey: ColumnSurvey, reference: String) {
-        self.survey = survey
-        self.reference = reference
+    init(_ survey: ColumnProfile, nameInOptions: String) {
+        self.profile = survey
+        self.nameInOptions = nameInOptions
         isOptInTime = survey.heading.isOptInTime
     }
 
-    var heading: String { String(survey.heading.text.prefix(200)) }
-    var title: String { "\"\(heading)\"" + (reference == heading ? "" : " (\(reference))") }
+    var heading: String { String(profile.heading.text.prefix(200)) }
+    var title: String { "\"\(heading)\"" + (nameInOptions == heading ? "" : " (\(nameInOptions))") }
 
     /// Whether neither an option nor an earlier step has decided the column's meaning.
-    var isOpen: Bool {
+    var isUnassigned: Bool {
         switch declaredUse {
         case nil, .date: field == nil && rule == nil
         default: false
@@ -39,7 +39,7 @@ struct ImportColumn {
     }
 
     var isIgnored: Bool { if case .ignore = declaredUse { rule == nil } else { false } }
-    var hasSubscribers: Bool { known.contains { !$0.isEmpty && $1 < .unsubscribed } }
+    var hasSubscribers: Bool { consentCache.contains { !$0.isEmpty && $1 < .unsubscribed } }
 
     // MARK: Choosing
 
@@ -47,62 +47,63 @@ struct ImportColumn {
         guard rule == nil else { return }
         if case .consent(let kind) = declaredUse {
             rule = ConsentRule(kind)
-        } else if isOpen {
-            rule = survey.consentRule
+        } else if isUnassigned {
+            rule = profile.consentRule
         }
     }
 
     mutating func adaptRule(to options: ImportOptions, isAlone: Bool) {
-        rule?.adapt(to: survey.sample, meanings: options.meanings, isAlone: isAlone)
-        if options.declaresConsent, declaredUse == nil, isStatusOfSomethingElse {
+        rule?.adapt(to: profile.sample, meanings: options.consentByValue, isAlone: isAlone)
+        if options.declaresConsent, declaredUse == nil, isNonConsentStatus {
             (rule, declaredUse) = (nil, .text)
             warnings.append("\(heading) is not read as consent, because --consent does not name it")
         }
         if options.declaresConsent { rule?.resolveUnknownValues(hasEverybodyAgreed: options.hasEverybodyAgreed) }
-        for value in survey.sample + [""] { known[value] = rule?.consent(value) }
+        for value in profile.sample + [""] { consentCache[value] = rule?.consent(value) }
     }
 
     /// Such as an order's: beside "completed", the value "cancelled" is no opt-out.
-    private var isStatusOfSomethingElse: Bool {
+    private var isNonConsentStatus: Bool {
         guard let rule, rule.kind == .status else { return false }
-        let words = survey.sample.map(ConsentRule.word)
-        let isAboutMail = [Words.subscribed, .unsubscribed, .neverSubscribed].contains { $0.hasAny(of: words) }
-        return !isAboutMail && survey.sample.contains { $0 != heading && rule.consent($0) == nil }
+        let words = profile.sample.map(ConsentRule.normalizedValue)
+        let isAboutMail = [WordSet.subscribed, .unsubscribed, .neverSubscribed].contains { $0.hasAny(of: words) }
+        return !isAboutMail && profile.sample.contains { $0 != heading && rule.consent($0) == nil }
     }
 
     /// Whether the cell excludes its contact by a word that could also be about a booking, or about partners' offers.
-    func excludesWeakly(_ cell: String) -> Bool {
+    func isAmbiguousOptOut(_ cell: String) -> Bool {
         guard declaredUse == nil, let rule, rule.declared == nil, let consent = consent(cell), consent > .subscribed
         else {
             return false
         }
-        let word = ConsentRule.word(cell)
-        return rule.kind == .optIn || Words.ended.has(word) || Words.pending.has(word)
+        let word = ConsentRule.normalizedValue(cell)
+        return rule.kind == .optIn || WordSet.inactiveStatuses.has(word) || WordSet.pendingStatuses.has(word)
     }
 
     /// Decides how dates and numbers are read, or returns the question that would.
     mutating func chooseFormat(_ fallback: WrittenDate.Order?) -> ImportQuestion? {
         switch declaredUse {
         case .ignore, .text, .number: return nil
-        case .date(let own): order = own
+        case .date(let own): dateOrder = own
         case .consent, nil: break
         }
         isDate =
             field == .at || field == .until
-            || (attribute != nil || rule != nil || isOptInTime) && (survey.hasDates || order != nil)
+            || (attribute != nil || rule != nil || isOptInTime) && (profile.hasDates || dateOrder != nil)
         guard isDate else {
-            guard attribute != nil, rule == nil, let value = survey.numbers.unclearValue(among: survey.filled) else {
+            guard attribute != nil, rule == nil, let value = profile.numbers.unclearValue(among: profile.filledCount)
+            else {
                 return nil
             }
             return question(
                 "\(value) may have a decimal point, or be a whole number",
-                ["text"] + DecimalSign.allCases.map(\.rawValue))
+                ["text"] + DecimalSeparator.allCases.map(\.rawValue))
         }
         do {
-            order = try survey.dates.order(given: order ?? fallback)
+            dateOrder = try profile.dates.order(given: dateOrder ?? fallback)
             return nil
         } catch {
-            (isDate, order) = (false, nil)
+            (isDate, dateOrder) = (false, nil)
             // Any date shows consent or an opt-out, whichever day it is.
             guard rule == nil else {
                 warnings.append("\(heading): \(error.text); its dates stay text")
@@ -120,21 +121,23 @@ struct ImportColumn {
     private func question(_ text: String, _ uses: [String]) -> ImportQuestion {
         ImportQuestion(
             "\(title): \(text); read it as \(uses.joined(separator: " or "))",
-            .choice(uses.map { .column(reference, $0) }))
+            .choice(uses.map { .column(nameInOptions, $0) }))
     }
 
-    var isUnclear: Bool { unclear != nil }
+    var hasUnclearCell: Bool { firstUnclearCell != nil }
 
     var consentQuestion: ImportQuestion {
-        let doubt = unclear.map { "has an unclear value in line \($0) (\($1.isEmpty ? "empty" : cut($1, 100)))" }
+        let doubt = firstUnclearCell.map {
+            "has an unclear value in line \($0) (\($1.isEmpty ? "empty" : truncatedLine($1, 100)))"
+        }
         return ImportQuestion(
-            "\(title) \(doubt ?? "may say who wants mail"): \(survey.summary)",
-            .consent(column: reference, values: survey.typicalValues))
+            "\(title) \(doubt ?? "may say who wants mail"): \(profile.summary)",
+            .consent(column: nameInOptions, values: profile.typicalValues))
     }
 
     // MARK: Reading
 
-    func consent(_ cell: String) -> Consent? { rule.flatMap { known[cell] ?? $0.consent(cell) } }
+    func consent(_ cell: String) -> Consent? { rule.flatMap { consentCache[cell] ?? $0.consent(cell) } }
 
     /// The address in a cell such as `Ann <ann@example.net>`, `mailto:ann@example.net` or `'ann@example.net'`.
     func address(_ cell: String) -> String {
@@ -152,19 +155,19 @@ struct ImportColumn {
     /// The cell in ISO 8601, if it is a date.
     func date(_ cell: String) -> String? {
         guard isDate || rule?.kind == .optOut, let date = WrittenDate(cell, allowingNumbers: true) else { return nil }
-        if let order { return date.readings[order] }
-        return Set(date.readings.values).count == 1 ? date.readings.values.first : nil
+        if let dateOrder { return date.isoDatesByOrder[dateOrder] }
+        return Set(date.isoDatesByOrder.values).count == 1 ? date.isoDatesByOrder.values.first : nil
     }
 
     func number(_ cell: String) -> String? {
         if case .number(let sign) = declaredUse { sign.number(cell) } else { nil }
     }
 
-    mutating func count(_ cell: String, line: Int) {
+    mutating func countConsent(_ cell: String, line: Int) {
         if let consent = consent(cell) {
-            counts[consent.name, default: 0] += 1
+            consentCounts[consent.name, default: 0] += 1
         } else {
-            unclear = unclear ?? (line, cell)
+            firstUnclearCell = firstUnclearCell ?? (line, cell)
         }
     }
 
@@ -172,13 +175,17 @@ struct ImportColumn {
 
     var mapping: ImportFile.Mapping {
         let use = field?.rawValue ?? rule?.kind.rawValue ?? (attribute != nil ? "attribute" : "ignored")
-        let format = isDate ? ", date" + (order.map { " (\($0))" } ?? "") : ""
-        return .init(heading: heading, use: use + format, values: survey.filled, consent: rule == nil ? nil : counts)
+        let format = isDate ? ", date" + (dateOrder.map { " (\($0))" } ?? "") : ""
+        return .init(
+            heading: heading, use: use + format, values: profile.filledCount, consent: rule == nil ? nil : consentCounts
+        )
     }
 
     var dateWarning: String? {
         // The node rejects a row whose `until` is unreadable.
-        guard isDate, rule == nil, attribute != nil || field == .at, let (line, text) = survey.dates.unreadable else {
+        guard isDate, rule == nil, attribute != nil || field == .at,
+            let (line, text) = profile.dates.firstUnreadableCell
+        else {
             return nil
         }
         return "line \(line): \(heading): \"\(text.prefix(100))\" is not a date; such values "

@@ -5,7 +5,7 @@ internal import Primitives
 /// The reader of contacts, unsubscribes and suppressions (`importing.md`). It examines the whole file when it is created, and
 /// throws `OpenQuestions` if its meaning is in doubt.
 package struct ImportFile {
-    package typealias Malformed = SeparatedTable.Malformed
+    package typealias Malformed = DelimitedTable.Malformed
 
     package enum Content: CaseIterable, Sendable { case contacts, unsubscribes, suppressions }
 
@@ -39,20 +39,21 @@ package struct ImportFile {
         package var consent: [String: Int]?
     }
 
-    static let skippedOptOut = "; the row's opt-out was not recorded, so correct it and import again before sending"
+    static let skippedOptOutWarning =
+        "; the row's opt-out was not recorded, so correct it and import again before sending"
 
-    let table: SeparatedTable
+    let table: DelimitedTable
     private(set) var columns: [ImportColumn]
     /// The first text such as "Unsubscribed contacts": the sheet's name, a title above the table, the heading of the address column,
     /// or a section title between the rows.
-    private var optOutTitle: SeparatedTable.Row?
+    private var optOutTitle: DelimitedTable.Row?
     private var questions: [ImportQuestion] = []
     package private(set) var rowCount = 0
     /// Of the rows with a dated opt-out and a sign of a subscription: those who came back, and the lines of the others.
     private var resubscribedCount = 0
-    private var conflicts: [Int] = []
+    private var conflictingConsentLines: [Int] = []
     /// For each column, the number of rows that it excludes although another column has their opt-in.
-    private var overruledOptIns: [Int: Int] = [:]
+    private var overruledOptInsByColumn: [Int: Int] = [:]
 
     package init(_ sheets: [Sheet], of content: Content, _ options: ImportOptions) throws {
         let names = sheets.prefix(50).map(\.name).joined(separator: ", ")
@@ -80,7 +81,7 @@ package struct ImportFile {
         let choice = ImportOption("sheet", sheet.name)
         do {
             let file = try ImportFile(examining: sheet, of: content, options)
-            return (choice, "\(sheet.name), rows: \(grouped(file.rowCount))", file.questions)
+            return (choice, "\(sheet.name), rows: \(groupedDigits(file.rowCount))", file.questions)
         } catch let error as Malformed {
             return (choice, "\(sheet.name), line \(error.line): \(error.text)", [])
         }
@@ -88,12 +89,12 @@ package struct ImportFile {
 
     /// If the encoding is unknown, reads the text as Latin-1, so that the other questions can be asked together with that one.
     private static func table(in sheet: Sheet, _ options: ImportOptions) throws(Malformed) -> (
-        SeparatedTable, ImportQuestion?
+        DelimitedTable, ImportQuestion?
     ) {
-        if let json = try SeparatedTable(json: sheet.text) { return (json, nil) }
-        let wanted = options.addressColumn.map { [SeparatedTable.name($0)] } ?? ColumnLayout.addressHeadings
-        func read(_ encoding: String?) throws(Malformed) -> SeparatedTable {
-            try SeparatedTable(sheet.text, encoding: encoding, batch: 5000, hasAddresses: true) {
+        if let json = try DelimitedTable(json: sheet.text) { return (json, nil) }
+        let wanted = options.addressColumn.map { [DelimitedTable.normalizedName($0)] } ?? ColumnLayout.addressHeadings
+        func read(_ encoding: String?) throws(Malformed) -> DelimitedTable {
+            try DelimitedTable(sheet.text, encoding: encoding, batchSize: 5000, hasAddresses: true) {
                 $0.contains(where: wanted.contains)
             }
         }
@@ -105,7 +106,8 @@ package struct ImportFile {
             return (
                 table,
                 ImportQuestion(
-                    "line \(error.line): \(error.text), or \(TextEncoding.advice)", .text(.init("encoding", "NAME")))
+                    "line \(error.line): \(error.text), or \(TextEncoding.encodingOptionHint)",
+                    .text(.init("encoding", "NAME")))
             )
         }
     }
@@ -120,10 +122,10 @@ package struct ImportFile {
                     + "columns must be separated by commas, semicolons, tabs or |")
         }
         var surveys = (table.header == nil ? ["address"] : table.qualifiedHeadings).enumerated().map {
-            ColumnSurvey($1.isEmpty ? "column_\($0 + 1)" : $1)
+            ColumnProfile($1.isEmpty ? "column_\($0 + 1)" : $1)
         }
         // A line of text is a section's title if an address follows it; otherwise it is a footer.
-        var (lastText, section) = (nil as SeparatedTable.Row?, nil as SeparatedTable.Row?)
+        var (lastText, section) = (nil as DelimitedTable.Row?, nil as DelimitedTable.Row?)
         try table.forEachRow { row in
             if row.fields.contains(where: { $0.contains(bytes: "@") }) {
                 section = section ?? lastText
@@ -132,22 +134,25 @@ package struct ImportFile {
             }
             guard row.fields.count <= surveys.count else { return }
             for (index, cell) in row.fields.enumerated() { surveys[index].add(cell, line: row.line) }
-            guard row.fields.count < surveys.count, row.fields.contains(where: SeparatedTable.isAddress) else { return }
+            guard row.fields.count < surveys.count, row.fields.contains(where: DelimitedTable.isAddress) else { return }
             for index in row.fields.count..<surveys.count { surveys[index].add("", line: row.line) }
         }
         let line = table.header?.line ?? 1
-        let layout = try ColumnLayout(surveys, of: content, options, line: line, isGarbled: encodingQuestion != nil)
+        let layout = try ColumnLayout(
+            surveys, of: content, options, headerLine: line, isGarbled: encodingQuestion != nil)
         columns = layout.columns
         try countConsent()
         questions =
-            [encodingQuestion].compactMap(\.self) + columns.filter(\.isUnclear).map(\.consentQuestion)
+            [encodingQuestion].compactMap(\.self) + columns.filter(\.hasUnclearCell).map(\.consentQuestion)
             + layout.questions
-        let address = columns.filter { $0.field == .address }.map(\.survey)
-        rowCount = address.first?.filled ?? 0
+        let address = columns.filter { $0.field == .address }.map(\.profile)
+        rowCount = address.first?.filledCount ?? 0
         // A name such as "cleaned.csv" more often means a tidy file than one of opt-outs.
-        let name = Words.leavingStems.occurs(in: Heading(sheet.name).name) ? sheet.name : ""
+        let name = WordSet.optOutStems.occurs(in: Heading(sheet.name).normalizedName) ? sheet.name : ""
         let titles =
-            table.titles + [.init(line: line, fields: address.map(\.heading.text)), .init(line: 1, fields: [name])]
+            table.preambleRows + [
+                .init(line: line, fields: address.map(\.heading.text)), .init(line: 1, fields: [name]),
+            ]
         optOutTitle = titles.first(where: \.suggestsOptOuts) ?? section
         if content == .contacts, let title = optOutTitle, !containsConsent(.unsubscribed), !options.hasEverybodyAgreed {
             throw Malformed(
@@ -170,23 +175,23 @@ package struct ImportFile {
             .compactMap(\.self)
         if resubscribedCount > 0 {
             warnings.append(
-                "rows that count as subscribed, because they opted in again after their opt-out: \(grouped(resubscribedCount))"
+                "rows that count as subscribed, because they opted in again after their opt-out: \(groupedDigits(resubscribedCount))"
             )
         }
-        if let line = conflicts.first {
+        if let line = conflictingConsentLines.first {
             warnings.append(
-                "rows that count as unsubscribed, although they may have subscribed again: \(grouped(conflicts.count)), first in line \(line)"
+                "rows that count as unsubscribed, although they may have subscribed again: \(groupedDigits(conflictingConsentLines.count)), first in line \(line)"
             )
         }
-        for (index, count) in overruledOptIns.sorted(by: <) {
+        for (index, count) in overruledOptInsByColumn.sorted(by: <) {
             warnings.append(
-                "\(columns[index].heading) excludes \(counted(count, "row")) with an opt-in in another column; "
-                    + "if it is not about this mail, add \(ImportOption.column(columns[index].reference, "text"))")
+                "\(columns[index].heading) excludes \(countWithNoun(count, "row")) with an opt-in in another column; "
+                    + "if it is not about this mail, add \(ImportOption.column(columns[index].nameInOptions, "text"))")
         }
         return warnings + columns.flatMap(\.warnings)
     }
 
-    package var hasDisagreeingColumns: Bool { !overruledOptIns.isEmpty }
+    package var hasDisagreeingColumns: Bool { !overruledOptInsByColumn.isEmpty }
 
     /// Whether nothing in the file says that its people have opted out, so that it may be a file of contacts.
     package var lacksOptOuts: Bool { optOutTitle == nil && !has(.origin) && columns.allSatisfy { $0.rule == nil } }
@@ -195,7 +200,7 @@ package struct ImportFile {
 
     /// The heading of the field's column, if that column contains any value other than `value`.
     package func column(_ field: Field, contradicting value: String) -> String? {
-        columns.first { $0.field == field && $0.survey.sample.contains { $0 != value } }?.survey.heading.text
+        columns.first { $0.field == field && $0.profile.sample.contains { $0 != value } }?.profile.heading.text
     }
 
     package func forEachRow(_ visit: (Row) throws -> Void) throws { try table.forEachRow { try visit(read($0)) } }
@@ -205,13 +210,14 @@ package struct ImportFile {
 
     /// Whether a column or a title says that the file is about consent, as opposed to bounces.
     package var isAboutConsent: Bool {
-        columns.contains { $0.rule != nil } || Words.leavingStems.occurs(in: Heading(optOutTitle?.text ?? "").name)
+        columns.contains { $0.rule != nil }
+            || WordSet.optOutStems.occurs(in: Heading(optOutTitle?.text ?? "").normalizedName)
     }
 
     /// Looks for an opt-out in a row with too many or too few cells, both in each consent column and shifted by the difference.
     private func hasOptOut(misaligned cells: [String]) -> Bool {
-        guard cells.contains(where: SeparatedTable.isAddress) else { return false }
-        return Words.unsubscribed.hasAny(of: cells.map(ConsentRule.word))
+        guard cells.contains(where: DelimitedTable.isAddress) else { return false }
+        return WordSet.unsubscribed.hasAny(of: cells.map(ConsentRule.normalizedValue))
             || columns.enumerated().contains { index, column in
                 [index, index + cells.count - columns.count].filter(cells.indices.contains)
                     .compactMap { column.consent(cells[$0]) }.contains { $0 >= .neverSubscribed }
@@ -224,14 +230,18 @@ package struct ImportFile {
         try table.forEachRow { row in
             // A row without an address, such as a total, is skipped later.
             guard isComplete(row), row.fields[address].contains(bytes: "@") else { return }
-            for index in indices { columns[index].count(row.fields[index], line: row.line) }
+            for index in indices { columns[index].countConsent(row.fields[index], line: row.line) }
             if indices.count > 1, indices.contains(where: { columns[$0].consent(row.fields[$0]) == .subscribed }) {
-                for index in indices where columns[index].excludesWeakly(row.fields[index]) {
-                    overruledOptIns[index, default: 0] += 1
+                for index in indices where columns[index].isAmbiguousOptOut(row.fields[index]) {
+                    overruledOptInsByColumn[index, default: 0] += 1
                 }
             }
             let signs = indices.compactMap { signsOfResubscription(after: $0, in: row.fields) }
-            if signs.contains(1) { conflicts.append(row.line) } else if signs.contains(2) { resubscribedCount += 1 }
+            if signs.contains(1) {
+                conflictingConsentLines.append(row.line)
+            } else if signs.contains(2) {
+                resubscribedCount += 1
+            }
         }
     }
 
@@ -251,17 +261,17 @@ package struct ImportFile {
     }
 
     /// A row may omit trailing empty cells, unless they belong to a consent column or the address column.
-    private func isComplete(_ row: SeparatedTable.Row) -> Bool {
+    private func isComplete(_ row: DelimitedTable.Row) -> Bool {
         row.fields.count == columns.count
-            || row.fields.count < columns.count && row.fields.contains(where: SeparatedTable.isAddress)
+            || row.fields.count < columns.count && row.fields.contains(where: DelimitedTable.isAddress)
                 && columns[row.fields.count...].allSatisfy { $0.rule == nil && $0.field != .address }
     }
 
-    private func read(_ source: SeparatedTable.Row) -> Row {
+    private func read(_ source: DelimitedTable.Row) -> Row {
         var row = Row(line: source.line, cells: source.fields)
         if !isComplete(source) {
             row.defect = "expected \(columns.count) columns, got \(source.fields.count)"
-            if hasOptOut(misaligned: source.fields) { row.defect?.append(Self.skippedOptOut) }
+            if hasOptOut(misaligned: source.fields) { row.defect?.append(Self.skippedOptOutWarning) }
         }
         var optedOutAt: String?
         for (index, cell) in zip(columns.indices, source.fields) {
@@ -286,25 +296,25 @@ package struct ImportFile {
     }
 }
 
-extension SeparatedTable {
+extension DelimitedTable {
     /// A merged cell above the header can reverse its meaning, as "Opted out of" does above "Newsletter".
     fileprivate var qualifiedHeadings: [String] {
-        guard let above = titles.last, above.line + 1 == header?.line else { return headings }
+        guard let above = preambleRows.last, above.line + 1 == header?.line else { return headings }
         return headings.enumerated().map { index, heading in
             guard ConsentRule(Heading(heading))?.kind == .optIn,
                 let group = above.fields.prefix(index + 1).dropFirst().last(where: { !$0.isEmpty }),
-                Heading(group).suggestsEnding
+                Heading(group).suggestsOptOut
             else { return heading }
             return "\(group) \(heading)"
         }
     }
 }
 
-extension SeparatedTable.Row {
+extension DelimitedTable.Row {
     fileprivate var text: String { String(fields.filter { !$0.isEmpty }.joined(separator: " ").prefix(200)) }
 
     fileprivate var suggestsOptOuts: Bool {
         let title = Heading(text)
-        return title.suggestsEnding || Words.neverSubscribed.occurs(in: title.name)
+        return title.suggestsOptOut || WordSet.neverSubscribed.occurs(in: title.normalizedName)
     }
 }

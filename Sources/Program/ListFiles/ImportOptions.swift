@@ -20,29 +20,29 @@ package struct ImportOption: Sendable, CustomStringConvertible {
 }
 
 extension [ImportOption] {
-    package var line: String { map(\.description).joined(separator: " ") }
+    package var commandLineText: String { map(\.description).joined(separator: " ") }
 }
 
 /// The options that control how an imported file is read.
 package struct ImportOptions {
-    enum Use {
+    enum ColumnUse {
         case ignore, text
         case consent(ConsentRule.Kind)
         case date(WrittenDate.Order)
-        case number(DecimalSign)
+        case number(DecimalSeparator)
     }
 
     private(set) var addressColumn, encoding, sheet: String?
     private(set) var dateOrder: WrittenDate.Order?
-    private(set) var uses: [(heading: String, use: Use)] = []
-    private(set) var meanings: [String: Consent] = [:]
+    private(set) var uses: [(heading: String, use: ColumnUse)] = []
+    private(set) var consentByValue: [String: Consent] = [:]
     /// The values of `--consent` and `--keep`. Only the file's headings show where to split them.
-    private(set) var consents: [String] = []
-    private(set) var kept: [String] = []
+    private(set) var consentDeclarations: [String] = []
+    private(set) var keptColumns: [String] = []
     private(set) var hasEverybodyAgreed = false
 
     /// Whether the operator has said who wants mail, so that no column is in doubt.
-    var declaresConsent: Bool { hasEverybodyAgreed || !consents.isEmpty }
+    var declaresConsent: Bool { hasEverybodyAgreed || !consentDeclarations.isEmpty }
 
     package init(_ options: [ImportOption] = []) throws(CommandFailure) {
         for option in options { try add(option.name, option.value ?? "") }
@@ -51,14 +51,15 @@ package struct ImportOptions {
     private mutating func add(_ name: String, _ text: String) throws(CommandFailure) {
         let (subject, word) = text.split(atLast: "=") ?? (text, "")
         func failure(_ expected: String) -> CommandFailure {
-            CommandFailure("--\(name): expected \(expected); got \(printable(text))", code: 2)
+            CommandFailure("--\(name): expected \(expected); got \(printable(text))", exitStatus: 2)
         }
         switch name {
         case "column":
-            let use: Use? =
-                ConsentRule.Kind(rawValue: word).map(Use.consent) ?? WrittenDate.Order(rawValue: word).map(Use.date)
+            let use: ColumnUse? =
+                ConsentRule.Kind(rawValue: word).map(ColumnUse.consent)
+                ?? WrittenDate.Order(rawValue: word).map(ColumnUse.date)
             guard
-                let use = use ?? DecimalSign(rawValue: word).map(Use.number)
+                let use = use ?? DecimalSeparator(rawValue: word).map(ColumnUse.number)
                     ?? ["ignore": .ignore, "text": .text][word]
             else {
                 throw failure(
@@ -70,7 +71,7 @@ package struct ImportOptions {
             guard let consent = Consent.allCases.first(where: { $0.name == word }) else {
                 throw failure("TEXT=subscribed, TEXT=never-subscribed or TEXT=unsubscribed")
             }
-            meanings[ConsentRule.word(subject)] = consent
+            consentByValue[ConsentRule.normalizedValue(subject)] = consent
         case "date-order":
             dateOrder = WrittenDate.Order(rawValue: text)
             if dateOrder == nil { throw failure("dmy, mdy or ymd") }
@@ -78,13 +79,13 @@ package struct ImportOptions {
             guard text.contains(bytes: "="), word != "VALUES" else {
                 throw failure("a heading and the values of those who want mail, such as 'Newsletter=Yes please|Sure'")
             }
-            consents.append(text)
+            consentDeclarations.append(text)
         case "all-agreed": hasEverybodyAgreed = true
-        case "keep": kept.append(text)
+        case "keep": keptColumns.append(text)
         case "email-column": addressColumn = text
         case "encoding": encoding = text
         case "sheet": sheet = text
-        default: throw CommandFailure("unknown option --\(name)", code: 2)
+        default: throw CommandFailure("unknown option --\(name)", exitStatus: 2)
         }
     }
 }

@@ -3,7 +3,7 @@ internal import Primitives
 
 /// Something about an imported file that only its owner knows.
 package struct ImportQuestion: Sendable {
-    package enum Form: Sendable {
+    package enum AnswerKind: Sendable {
         /// The answer is the values of those who agreed.
         case consent(column: String, values: [String])
         /// The first choice is the suggestion.
@@ -13,9 +13,9 @@ package struct ImportQuestion: Sendable {
     }
 
     package let text: String
-    package let form: Form
+    package let form: AnswerKind
 
-    init(_ text: String, _ form: Form) {
+    init(_ text: String, _ form: AnswerKind) {
         self.text = text
         self.form = form
     }
@@ -42,14 +42,14 @@ package struct OpenQuestions: Error {
             let consent =
                 columns.isEmpty
                 ? [] : [ImportOption("consent", (columns.count == 1 ? columns[0] : "COLUMN") + "=VALUES")]
-            lines.append("To answer, add \((consent + options).line)")
+            lines.append("To answer, add \((consent + options).commandLineText)")
             guard !columns.isEmpty else { continue }
             asksForConsent = true
             let (condition, others) =
                 content == .contacts
                 ? ("everybody agreed, or this is not about consent", [ImportOption("all-agreed")])
                 : ("this is not about consent", columns.map { .column($0, "ignore") })
-            lines.append("If \(condition), instead add \((others + options).line)")
+            lines.append("If \(condition), instead add \((others + options).commandLineText)")
         }
         guard asksForConsent else { return lines }
         return lines + [

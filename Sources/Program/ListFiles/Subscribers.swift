@@ -10,7 +10,7 @@ package struct Subscribers {
     /// - Parameter file: Each attribute is read with the consent rule of this file's column of the same name.
     package init(readLike file: ImportFile? = nil) {
         for column in file?.columns ?? [] {
-            let name = column.attribute ?? Contact.attributeName(forHeading: column.survey.heading.text)
+            let name = column.attribute ?? Contact.attributeName(forHeading: column.profile.heading.text)
             rules[name.lowercased()] = .some(column.rule)
         }
     }

@@ -3,25 +3,30 @@ internal import SMTP
 
 /// Detects and converts the encoding of a text file: UTF-8 with or without a byte order mark, UTF-16, or Windows-1252.
 package enum TextEncoding {
-    package struct Unknown: Error {
+    package struct UnknownEncodingError: Error {
         /// Counted from 1.
         package var line: Int
         package var text: String
     }
 
-    static let advice =
+    static let encodingOptionHint =
         "name the file's encoding with --encoding, such as windows-1250, windows-1251, macintosh or cp932"
 
     /// Converts the text to UTF-8 without a byte order mark.
-    package static func utf8(_ bytes: [UInt8]) throws(Unknown) -> [UInt8] { try decode(bytes, as: nil).text }
+    package static func utf8(_ bytes: [UInt8]) throws(UnknownEncodingError) -> [UInt8] {
+        try decode(bytes, as: nil).text
+    }
 
     /// Like `utf8`, with a warning if the result may be garbled.
     ///
     /// - Parameter encoding: A name that iconv knows, or nil to detect the encoding.
-    static func decode(_ bytes: [UInt8], as encoding: String?) throws(Unknown) -> (text: [UInt8], warning: String?) {
+    static func decode(_ bytes: [UInt8], as encoding: String?) throws(UnknownEncodingError) -> (
+        text: [UInt8], warning: String?
+    ) {
         let mark: [UInt8] = [0xef, 0xbb, 0xbf]
         let isUTF32 = bytes.starts(with: [0xff, 0xfe, 0, 0]) || bytes.starts(with: [0, 0, 0xfe, 0xff])
-        let encoding = encoding ?? (isUTF32 ? "UTF-32" : utf16(bytes).map { $0 ? "UTF-16LE" : "UTF-16BE" })
+        let encoding =
+            encoding ?? (isUTF32 ? "UTF-32" : isLittleEndianUTF16(bytes).map { $0 ? "UTF-16LE" : "UTF-16BE" })
         var text = bytes
         if let encoding { text = try convert(bytes, from: encoding) }
         if text.starts(with: mark) { text.removeFirst(3) }
@@ -36,20 +41,20 @@ package enum TextEncoding {
         return (text, isMislabelled ? "the file looks like UTF-8, but is read as \(encoding ?? "")" : nil)
     }
 
-    private static func convert(_ bytes: [UInt8], from encoding: String) throws(Unknown) -> [UInt8] {
+    private static func convert(_ bytes: [UInt8], from encoding: String) throws(UnknownEncodingError) -> [UInt8] {
         // A suffix such as `//IGNORE` would let iconv drop text.
         guard !encoding.isEmpty, !encoding.contains("/"), Charset.convert([0, 0, 0, 0], from: encoding) != nil else {
-            throw Unknown(line: 1, text: "the encoding \(encoding) is unknown; see iconv --list")
+            throw UnknownEncodingError(line: 1, text: "the encoding \(encoding) is unknown; see iconv --list")
         }
         if let text = bytes.isEmpty ? [] : Charset.convert(bytes, from: encoding) { return text }
         let index = bytes.split(separator: 0x0a, omittingEmptySubsequences: false)
             .firstIndex { !$0.isEmpty && Charset.convert(Array($0), from: encoding) == nil }
-        throw Unknown(line: (index ?? 0) + 1, text: "the text is not valid in the encoding \(encoding)")
+        throw UnknownEncodingError(line: (index ?? 0) + 1, text: "the text is not valid in the encoding \(encoding)")
     }
 
     /// Returns true for little-endian UTF-16, false for big-endian, and nil for other encodings. Without a byte order
     /// mark, UTF-16 is recognised because every other byte of Western text is 0.
-    private static func utf16(_ bytes: [UInt8]) -> Bool? {
+    private static func isLittleEndianUTF16(_ bytes: [UInt8]) -> Bool? {
         if bytes.starts(with: [0xff, 0xfe]) { return true }
         if bytes.starts(with: [0xfe, 0xff]) { return false }
         let beginning = Array(bytes.prefix(64))
@@ -61,7 +66,8 @@ package enum TextEncoding {
     }
 
     /// Decodes Windows-1252. Accented letters rarely adjoin, so three non-ASCII bytes in a row suggest another encoding.
-    private static func windows1252(_ bytes: [UInt8]) throws(Unknown) -> (text: [UInt8], warning: String?) {
+    private static func windows1252(_ bytes: [UInt8]) throws(UnknownEncodingError) -> (text: [UInt8], warning: String?)
+    {
         var (lines, words) = ([[UInt8]](), [String]())
         for line in bytes.split(separator: 0x0a, omittingEmptySubsequences: false) {
             // A file may mix UTF-8 and Windows-1252 lines, so keep those that are valid UTF-8.
@@ -72,7 +78,7 @@ package enum TextEncoding {
             guard line.split(whereSeparator: { $0 < 0x80 }).allSatisfy({ $0.count < 3 }),
                 let text = Charset.convert(Array(line), from: "windows-1252")
             else {
-                throw Unknown(
+                throw UnknownEncodingError(
                     line: lines.count + 1, text: "the text is neither UTF-8 nor Windows-1252; save the file as UTF-8")
             }
             lines.append(text)
@@ -85,6 +91,6 @@ package enum TextEncoding {
         // Other single-byte encodings decode without an error too, so only the user can tell.
         let warning =
             "the file is not UTF-8, and is read as Windows-1252: \(words.joined(separator: ", ")). If that is wrong, "
-        return (Array(lines.joined(separator: [0x0a])), warning + advice)
+        return (Array(lines.joined(separator: [0x0a])), warning + encodingOptionHint)
     }
 }

@@ -13,7 +13,7 @@ struct WrittenDate {
         "september septembre septiembre settembre setembro", "october oktober octobre octubre ottobre outubro",
         "november novembre noviembre novembro", "december dezember décembre diciembre dicembre dezembro",
     ].map { $0.split(separator: " ") }
-    private static let filler: Words = """
+    private static let filler: WordSet = """
         st nd rd th er of at de t 年 月 日 년 월 일 mon tue wed thu fri sat sun monday tuesday wednesday thursday friday
         saturday sunday
         """
@@ -22,10 +22,10 @@ struct WrittenDate {
         "pdt": "-07", "cet": "+01", "cest": "+02",
     ]
     /// The latest year that a two-digit year can mean. Higher ones are read as 19xx.
-    private static let latestYear = 2039
+    private static let twoDigitYearCutoff = 2039
 
     /// The date in ISO 8601 for each field order in which it is valid. If the format fixes the order, all readings are equal.
-    private(set) var readings: [Order: String] = [:]
+    private(set) var isoDatesByOrder: [Order: String] = [:]
     private(set) var hasShortYear = false
     private(set) var hasDots = false
 
@@ -49,14 +49,14 @@ struct WrittenDate {
         if WallTime(date: Array(text.utf8)) != nil { self.init(iso: text) } else { self.init(spelt: text.lowercased()) }
     }
 
-    private init(iso: String) { readings = [.dmy: iso, .mdy: iso, .ymd: iso] }
+    private init(iso: String) { isoDatesByOrder = [.dmy: iso, .mdy: iso, .ymd: iso] }
 
     private init?(spelt text: String) {
         var (date, clock) = (text[...], "")
         if let colon = text.firstIndex(of: ":") {
             date = text[..<colon]
             while date.last?.isNumber == true { date.removeLast() }
-            guard let time = Self.clock(text[date.endIndex...]) else { return nil }
+            guard let time = Self.normalizedTime(text[date.endIndex...]) else { return nil }
             clock = time
         }
         guard date.allSatisfy({ $0.isLetter || $0.isNumber || $0.isWhitespace || ",-./".contains($0) }) else {
@@ -77,20 +77,20 @@ struct WrittenDate {
             // Reject text that is more likely a version number, such as 1.2.10.
             if hasShortYear, !date.contains("/"), parts.contains(where: { $0.count != 2 }) { return nil }
         }
-        for order in Order.allCases { readings[order] = Self.iso(parts, shown ?? order, clock) }
-        if readings.isEmpty { return nil }
+        for order in Order.allCases { isoDatesByOrder[order] = Self.isoDate(parts, shown ?? order, clock) }
+        if isoDatesByOrder.isEmpty { return nil }
     }
 
-    private static func iso(_ parts: [String], _ order: Order, _ clock: String) -> String? {
+    private static func isoDate(_ parts: [String], _ order: Order, _ clock: String) -> String? {
         let (year, month, day) = order == .ymd ? (0, 1, 2) : order == .dmy ? (2, 1, 0) : (2, 0, 1)
         guard var number = Int(parts[year]) else { return nil }
-        if parts[year].count == 2 { number += number + 2000 > latestYear ? 1900 : 2000 }
+        if parts[year].count == 2 { number += number + 2000 > twoDigitYearCutoff ? 1900 : 2000 }
         let text = "\(number)-\(padded(parts[month]))-\(padded(parts[day]))\(clock)"
         return (1800...2200).contains(number) && WallTime(date: Array(text.utf8)) != nil ? text : nil
     }
 
-    /// Converts `3:04 pm est` to ` 15:04-05`. `iso` validates the result.
-    private static func clock(_ text: Substring) -> String? {
+    /// Converts `3:04 pm est` to ` 15:04-05`. `isoDate` validates the result.
+    private static func normalizedTime(_ text: Substring) -> String? {
         let digits = text.prefix { $0.isNumber || $0 == ":" || $0 == "." }
         var zone = text[digits.endIndex...].filter { !$0.isWhitespace && $0 != "." }
         guard var hour = Int(digits.prefix(while: \.isNumber)) else { return nil }
@@ -111,45 +111,47 @@ extension UInt8 {
 }
 
 /// Finds the order of day, month and year that fits all dates of a column.
-struct DateSurvey {
+struct DateOrderDetector {
     private typealias Cell = (line: Int, text: String)
 
     private(set) var count = 0
     /// The number of values such as `NULL`.
-    private(set) var placeholders = 0
+    private(set) var nullValueCount = 0
     /// The first value that is not a date.
-    private(set) var unreadable: (line: Int, text: String)?
+    private(set) var firstUnreadableCell: (line: Int, text: String)?
     private var counterexamples: [WrittenDate.Order: Cell] = [:]
-    private var ambiguous, shortYear: Cell?
-    private var hasOnlyDots = true
+    private var ambiguousCell, twoDigitYearCell: Cell?
+    private var hasOnlyDotSeparators = true
 
     mutating func add(_ text: String, line: Int) {
         guard let date = WrittenDate(text) else {
-            if ["-", "NULL", "null", "N/A", "n/a", "\\N"].contains(text) { return placeholders += 1 }
-            if unreadable == nil, WrittenDate(text, allowingNumbers: true) == nil, Duration(text: text) == nil {
-                unreadable = (line, text)
+            if ["-", "NULL", "null", "N/A", "n/a", "\\N"].contains(text) { return nullValueCount += 1 }
+            if firstUnreadableCell == nil, WrittenDate(text, allowingNumbers: true) == nil, Duration(text: text) == nil
+            {
+                firstUnreadableCell = (line, text)
             }
             return
         }
         count += 1
-        for order in WrittenDate.Order.allCases where date.readings[order] == nil && counterexamples[order] == nil {
+        for order in WrittenDate.Order.allCases
+        where date.isoDatesByOrder[order] == nil && counterexamples[order] == nil {
             counterexamples[order] = (line, text)
         }
-        if date.hasShortYear, shortYear == nil { shortYear = (line, text) }
-        guard date.readings.values.contains(where: { $0 != date.readings.values.first }) else { return }
-        (ambiguous, hasOnlyDots) = (ambiguous ?? (line, text), hasOnlyDots && date.hasDots)
+        if date.hasShortYear, twoDigitYearCell == nil { twoDigitYearCell = (line, text) }
+        guard date.isoDatesByOrder.values.contains(where: { $0 != date.isoDatesByOrder.values.first }) else { return }
+        (ambiguousCell, hasOnlyDotSeparators) = (ambiguousCell ?? (line, text), hasOnlyDotSeparators && date.hasDots)
     }
 
-    struct Unclear: Error {
+    struct AmbiguousOrderError: Error {
         let text: String
         /// The orders in which all dates can be read.
         let orders: [WrittenDate.Order]
     }
 
     /// The order of day, month and year in the column's dates; nil if no date depends on it. Throws if the order is ambiguous.
-    func order(given: WrittenDate.Order?) throws(Unclear) -> WrittenDate.Order? {
-        func failure(_ cell: Cell, _ text: String) -> Unclear {
-            Unclear(
+    func order(given: WrittenDate.Order?) throws(AmbiguousOrderError) -> WrittenDate.Order? {
+        func failure(_ cell: Cell, _ text: String) -> AmbiguousOrderError {
+            AmbiguousOrderError(
                 text: "the date \(cell.text) in line \(cell.line) \(text)",
                 orders: WrittenDate.Order.allCases.filter { counterexamples[$0] == nil })
         }
@@ -157,17 +159,17 @@ struct DateSurvey {
             guard let cell = counterexamples[given] else { return given }
             throw failure(cell, "is not in the order \(given)")
         }
-        if let shortYear {
-            throw failure(shortYear, "has a year of two digits, which --date-order reads as 1940 to 2039")
+        if let twoDigitYearCell {
+            throw failure(twoDigitYearCell, "has a year of two digits, which --date-order reads as 1940 to 2039")
         }
-        switch (counterexamples[.dmy], counterexamples[.mdy], ambiguous) {
+        switch (counterexamples[.dmy], counterexamples[.mdy], ambiguousCell) {
         case (nil, _?, _): return .dmy
         case (_?, nil, _): return .mdy
         case (_, _, nil): return nil
         case (let one?, let other?, let cell?):
             throw failure(cell, "is ambiguous, as the column has both \(one.text) and \(other.text)")
         case (nil, nil, let cell?):
-            if hasOnlyDots { return .dmy }
+            if hasOnlyDotSeparators { return .dmy }
             throw failure(cell, "may begin with the day or the month, which --date-order decides")
         }
     }

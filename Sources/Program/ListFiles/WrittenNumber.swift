@@ -1,6 +1,6 @@
 internal import Primitives
 
-enum DecimalSign: String, CaseIterable {
+enum DecimalSeparator: String, CaseIterable {
     case point = "decimal-point"
     case comma = "decimal-comma"
 
@@ -19,18 +19,20 @@ enum DecimalSign: String, CaseIterable {
 }
 
 /// Finds out whether a column has a number such as `1.200`, and nothing that shows its point to be a decimal one.
-struct NumberSurvey {
-    private var ambiguous: String?
-    private var signs: Set<DecimalSign> = []
+struct DecimalSeparatorDetector {
+    private var ambiguousValue: String?
+    private var detectedSeparators: Set<DecimalSeparator> = []
     private var count = 0
 
     mutating func add(_ text: String) {
         if text.utf8.allSatisfy({ (0x30...0x39).contains($0) }) { return count += 1 }
-        let fitting = DecimalSign.allCases.filter { $0.number(text) != nil }
+        let fitting = DecimalSeparator.allCases.filter { $0.number(text) != nil }
         if !fitting.isEmpty { count += 1 }
-        if fitting.count == 1 { signs.insert(fitting[0]) }
-        if fitting.count == 2, ambiguous == nil, text.contains(bytes: ".") { ambiguous = text }
+        if fitting.count == 1 { detectedSeparators.insert(fitting[0]) }
+        if fitting.count == 2, ambiguousValue == nil, text.contains(bytes: ".") { ambiguousValue = text }
     }
 
-    func unclearValue(among filled: Int) -> String? { count * 2 > filled && signs != [.point] ? ambiguous : nil }
+    func unclearValue(among filled: Int) -> String? {
+        count * 2 > filled && detectedSeparators != [.point] ? ambiguousValue : nil
+    }
 }

@@ -10,7 +10,7 @@ class BufferedSocket: WatchedDescriptor {
     /// The total bytes written to the kernel, which tells whether a message's final dot was sent.
     private(set) var sentBytes = 0
     private(set) var isClosed = false
-    private var sent = 0
+    private var outputOffset = 0
     private var isWatchingOutput = false
     /// Input that `consumeInput` has not consumed yet, such as half a line.
     private var unconsumedInput: [UInt8] = []
@@ -36,44 +36,44 @@ class BufferedSocket: WatchedDescriptor {
     func handleDisconnect(_ why: String) {}
 
     final override func handleReadable() {
-        tls?.record(hasInput: true)
+        tls?.recordReadiness(hasInput: true)
         if isInHandshake { return continueHandshake() }
         // A closed or failed connection is detected by this read.
         let count: Int
-        switch tls?.read(into: loop.scratch) ?? receive() {
-        case .moved(let moved): count = moved
+        switch tls?.read(into: loop.readBuffer) ?? receive() {
+        case .transferred(let moved): count = moved
         case .wouldBlock: return
-        case .end: return end("the peer closed the connection")
-        case .failed(.reset(let number)): return end(BufferedSocket.text(of: number))
-        case .failed(let error): return end(error.description)
+        case .end: return disconnect("the peer closed the connection")
+        case .failed(.reset(let number)): return disconnect(BufferedSocket.errorDescription(of: number))
+        case .failed(let error): return disconnect(error.description)
         }
         if unconsumedInput.isEmpty {
-            let bytes = UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count])
+            let bytes = UnsafeRawBufferPointer(rebasing: loop.readBuffer[0..<count])
             let taken = consumeInput(bytes)
             if taken < count, !isClosed {
                 unconsumedInput.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[taken...]))
             }
         } else {
-            unconsumedInput.append(contentsOf: UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count]))
+            unconsumedInput.append(contentsOf: UnsafeRawBufferPointer(rebasing: loop.readBuffer[0..<count]))
             let taken = unconsumedInput.withUnsafeBytes { consumeInput($0) }
             unconsumedInput.removeFirst(min(taken, unconsumedInput.count))
         }
     }
 
-    private func receive() -> Connection.Step {
-        let count = recv(descriptor, loop.scratch.baseAddress, loop.scratch.count, 0)
-        if count > 0 { return .moved(count) }
+    private func receive() -> Connection.IOResult {
+        let count = recv(descriptor, loop.readBuffer.baseAddress, loop.readBuffer.count, 0)
+        if count > 0 { return .transferred(count) }
         if count == 0 { return .end }
         return errno == EAGAIN || errno == EINTR ? .wouldBlock : .failed(.reset(errno))
     }
 
-    private func transmit(_ bytes: UnsafeRawBufferPointer) -> Connection.Step {
+    private func transmit(_ bytes: UnsafeRawBufferPointer) -> Connection.IOResult {
         let count = send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
-        if count >= 0 { return .moved(count) }
+        if count >= 0 { return .transferred(count) }
         return errno == EAGAIN || errno == EINTR ? .wouldBlock : .failed(.reset(errno))
     }
 
-    private func end(_ why: String) {
+    private func disconnect(_ why: String) {
         close()
         handleDisconnect(why)
     }
@@ -81,10 +81,10 @@ class BufferedSocket: WatchedDescriptor {
     /// Starts a client handshake on a plaintext connection. Output waits until the handshake is complete.
     final func startTLS(_ context: TLSClientContext) {
         do throws(ConnectionError) { tls = try TLSStream(client: context, descriptor: descriptor) } catch {
-            return end(error.description)
+            return disconnect(error.description)
         }
         isInHandshake = true
-        tls?.record(hasRoom: true)
+        tls?.recordReadiness(hasRoom: true)
         continueHandshake()
     }
 
@@ -94,14 +94,14 @@ class BufferedSocket: WatchedDescriptor {
             isInHandshake = false
             flush()
         case .needsInput: watchOutput(false)
-        case .needsRoom: watchOutput(true)
-        case .failed(let error): end(error.description)
+        case .needsWritableSocket: watchOutput(true)
+        case .failed(let error): disconnect(error.description)
         }
     }
 
     override func handleWritable() {
         if isClosed { return }
-        tls?.record(hasRoom: true)
+        tls?.recordReadiness(hasRoom: true)
         if isInHandshake { return continueHandshake() }
         if output.isEmpty {
             watchOutput(false)
@@ -112,26 +112,26 @@ class BufferedSocket: WatchedDescriptor {
 
     final func flush() {
         if isInHandshake { return }
-        while sent < output.count, !isClosed {
+        while outputOffset < output.count, !isClosed {
             let step = output.withUnsafeBytes { bytes in
-                let rest = UnsafeRawBufferPointer(rebasing: bytes[sent...])
+                let rest = UnsafeRawBufferPointer(rebasing: bytes[outputOffset...])
                 return tls?.write(rest) ?? transmit(rest)
             }
-            guard case .moved(let count) = step else {
+            guard case .transferred(let count) = step else {
                 if case .wouldBlock = step { return watchOutput(true) }
                 // The write failed. The next read reports the error, after any data that the peer sent before it.
                 return watchOutput(false)
             }
-            sent += count
+            outputOffset += count
             sentBytes += count
         }
         output.removeAll(keepingCapacity: output.capacity < 1 << 20)
-        sent = 0
+        outputOffset = 0
         watchOutput(false)
     }
 
     /// The value that `sentBytes` will have once the current `output` is sent.
-    final var queuedBytes: Int { sentBytes + output.count - sent }
+    final var queuedBytes: Int { sentBytes + output.count - outputOffset }
 
     final func close() {
         guard !isClosed else { return }
@@ -145,7 +145,7 @@ class BufferedSocket: WatchedDescriptor {
         loop.watch(self, writable: wanted)
     }
 
-    static func text(of number: Int32) -> String { String(cString: strerror(number)) }
+    static func errorDescription(of number: Int32) -> String { String(cString: strerror(number)) }
 }
 
 extension SocketAddress {
@@ -168,12 +168,12 @@ extension SocketAddress {
 
     /// Returns a listening socket and its port, or the system's error text.
     func listen() -> (descriptor: Int32, port: UInt16, failure: String?) {
-        guard let descriptor = socket() else { return (-1, 0, BufferedSocket.text(of: errno)) }
+        guard let descriptor = socket() else { return (-1, 0, BufferedSocket.errorDescription(of: errno)) }
         var on: Int32 = 1
         setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))
         guard bind(descriptor) == 0, Glibc.listen(descriptor, 4096) == 0 else {
             defer { close(descriptor) }
-            return (-1, 0, BufferedSocket.text(of: errno))
+            return (-1, 0, BufferedSocket.errorDescription(of: errno))
         }
         return (descriptor, SocketAddress(of: descriptor)?.port ?? 0, nil)
     }

@@ -10,7 +10,7 @@ final class CallbackLoop {
     /// Nanoseconds on the monotonic clock, read once after each wait.
     private(set) var now = NanosecondClock.monotonic()
     /// Runs after each turn, before the loop waits again. The `--book` file is flushed here.
-    var endOfTurn: () -> Void = {}
+    var onTurnEnd: () -> Void = {}
     var isStopped = false
 
     private let epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
@@ -18,15 +18,15 @@ final class CallbackLoop {
     private var timers = TimerHeap()
     /// Descriptors removed in this turn. They are closed at its end, so that their pending events cannot reach a new
     /// connection that reuses the number.
-    private var closing: [Int32] = []
+    private var descriptorsToClose: [Int32] = []
     private static let eventsPerTurn = 256
     private let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: CallbackLoop.eventsPerTurn)
     /// The read buffer that all connections share, so that an idle connection needs none.
-    let scratch = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
+    let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
 
     deinit {
         events.deallocate()
-        scratch.deallocate()
+        readBuffer.deallocate()
         close(epoll)
     }
 
@@ -34,20 +34,20 @@ final class CallbackLoop {
         let descriptor = Int(source.descriptor)
         while sources.count <= descriptor { sources.append(nil) }
         sources[descriptor] = source
-        control(EPOLL_CTL_ADD, source.descriptor, writable: writable)
+        epollControl(EPOLL_CTL_ADD, source.descriptor, writable: writable)
     }
 
     func watch(_ source: WatchedDescriptor, writable: Bool) {
-        control(EPOLL_CTL_MOD, source.descriptor, writable: writable)
+        epollControl(EPOLL_CTL_MOD, source.descriptor, writable: writable)
     }
 
     func remove(_ source: WatchedDescriptor) {
         sources[Int(source.descriptor)] = nil
-        control(EPOLL_CTL_DEL, source.descriptor, writable: false)
-        closing.append(source.descriptor)
+        epollControl(EPOLL_CTL_DEL, source.descriptor, writable: false)
+        descriptorsToClose.append(source.descriptor)
     }
 
-    func after(_ delay: Duration, _ work: @escaping () -> Void) {
+    func runAfter(_ delay: Duration, _ work: @escaping () -> Void) {
         let (seconds, attoseconds) = delay.components
         timers.add(at: now + seconds * 1_000_000_000 + attoseconds / 1_000_000_000, work)
     }
@@ -55,7 +55,8 @@ final class CallbackLoop {
     /// Runs until `isStopped`.
     func run() {
         while !isStopped {
-            let count = Int(epoll_wait(epoll, events, Int32(CallbackLoop.eventsPerTurn), timers.wait(from: now)))
+            let count = Int(
+                epoll_wait(epoll, events, Int32(CallbackLoop.eventsPerTurn), timers.timeoutMilliseconds(from: now)))
             now = NanosecondClock.monotonic()
             for index in 0..<max(0, count) {
                 let event = events[index]
@@ -66,14 +67,14 @@ final class CallbackLoop {
                     source.handleReadable()
                 }
             }
-            while let work = timers.next(at: now) { work() }
-            endOfTurn()
-            for descriptor in closing { close(descriptor) }
-            closing.removeAll(keepingCapacity: true)
+            while let work = timers.popDue(at: now) { work() }
+            onTurnEnd()
+            for descriptor in descriptorsToClose { close(descriptor) }
+            descriptorsToClose.removeAll(keepingCapacity: true)
         }
     }
 
-    private func control(_ operation: Int32, _ descriptor: Int32, writable: Bool) {
+    private func epollControl(_ operation: Int32, _ descriptor: Int32, writable: Bool) {
         let events = EPOLLIN.rawValue | (writable ? EPOLLOUT.rawValue : 0)
         var event = epoll_event(events: events, data: epoll_data_t(fd: descriptor))
         epoll_ctl(epoll, operation, descriptor, &event)
@@ -107,18 +108,20 @@ enum NanosecondClock {
 private struct TimerHeap {
     private struct Entry {
         let time: Int64
-        let order: UInt64
+        let sequenceNumber: UInt64
         let work: () -> Void
 
-        func isBefore(_ other: Entry) -> Bool { time != other.time ? time < other.time : order < other.order }
+        func isBefore(_ other: Entry) -> Bool {
+            time != other.time ? time < other.time : sequenceNumber < other.sequenceNumber
+        }
     }
 
     private var heap: [Entry] = []
-    private var order: UInt64 = 0
+    private var sequenceNumber: UInt64 = 0
 
     mutating func add(at time: Int64, _ work: @escaping () -> Void) {
-        order += 1
-        heap.append(Entry(time: time, order: order, work: work))
+        sequenceNumber += 1
+        heap.append(Entry(time: time, sequenceNumber: sequenceNumber, work: work))
         var child = heap.count - 1
         while child > 0, heap[child].isBefore(heap[(child - 1) / 2]) {
             heap.swapAt(child, (child - 1) / 2)
@@ -126,7 +129,7 @@ private struct TimerHeap {
         }
     }
 
-    mutating func next(at now: Int64) -> (() -> Void)? {
+    mutating func popDue(at now: Int64) -> (() -> Void)? {
         guard let first = heap.first, first.time <= now else { return nil }
         heap.swapAt(0, heap.count - 1)
         heap.removeLast()
@@ -144,7 +147,7 @@ private struct TimerHeap {
     }
 
     /// The timeout for `epoll_wait` in milliseconds, rounded up; -1 (no timeout) if there is no timer.
-    func wait(from now: Int64) -> Int32 {
+    func timeoutMilliseconds(from now: Int64) -> Int32 {
         guard let first = heap.first else { return -1 }
         return Int32(clamping: max(0, first.time - now + 999_999) / 1_000_000)
     }

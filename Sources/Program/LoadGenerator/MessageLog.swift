@@ -8,7 +8,7 @@ internal import Synchronization
 /// turns are complete in the file, even after a crash.
 final class MessageLog {
     private let descriptor: Int32
-    private var pending: [UInt8] = []
+    private var bufferedBytes: [UInt8] = []
 
     /// Opens the file for appending, and adds the header line if it is empty. Returns nil with `errno` set on failure.
     init?(path: String, header: String) {
@@ -22,11 +22,11 @@ final class MessageLog {
         close(descriptor)
     }
 
-    func add(_ text: String) { pending.append(contentsOf: text.utf8) }
+    func add(_ text: String) { bufferedBytes.append(contentsOf: text.utf8) }
 
     func flush() {
-        _ = FileContent.write(pending, to: descriptor)
-        pending.removeAll(keepingCapacity: true)
+        _ = FileContent.write(bufferedBytes, to: descriptor)
+        bufferedBytes.removeAll(keepingCapacity: true)
     }
 }
 
@@ -51,12 +51,12 @@ struct LatencySamples {
 ///
 /// The handlers write to a pipe, so it does not matter which thread receives a signal.
 final class SignalPipe: WatchedDescriptor {
-    private let stop: () -> Void
-    private let report: () -> Void
+    private let onStop: () -> Void
+    private let onReport: () -> Void
 
-    init(on loop: CallbackLoop, stop: @escaping () -> Void, report: @escaping () -> Void) {
-        self.stop = stop
-        self.report = report
+    init(on loop: CallbackLoop, onStop: @escaping () -> Void, onReport: @escaping () -> Void) {
+        self.onStop = onStop
+        self.onReport = onReport
         var ends: [Int32] = [-1, -1]
         pipe(&ends)
         for end in ends { _ = baton_fcntl(end, F_SETFL, Int32(O_NONBLOCK)) }
@@ -76,7 +76,7 @@ final class SignalPipe: WatchedDescriptor {
     override func handleReadable() {
         var number: UInt8 = 0
         while read(descriptor, &number, 1) == 1 {
-            if Int32(number) == SIGUSR1 { report() } else { stop() }
+            if Int32(number) == SIGUSR1 { onReport() } else { onStop() }
         }
     }
 }

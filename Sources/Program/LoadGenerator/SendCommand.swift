@@ -7,21 +7,21 @@ internal import Primitives
 /// `baton send`: a test client and load generator that records each result.
 package enum SendCommand {
     package static func run(_ arguments: [String]) async -> Int32 {
-        var given = OptionReader(arguments, known: names, flags: flags)
+        var given = OptionReader(arguments, known: optionNames, flags: flags)
         if given.has("help") {
             printLine(help)
             return 0
         }
         let options = SendOptions(&given)
-        if let problem = given.problem {
+        if let problem = given.firstError {
             printLine("baton send: \(problem) (see baton send --help)", to: 2)
             return 2
         }
         var messageLog: MessageLog?
         if let path = given.text("book") {
-            messageLog = MessageLog(path: path, header: SendRun.header)
+            messageLog = MessageLog(path: path, header: SendRun.logHeader)
             guard messageLog != nil else {
-                printLine("baton send: cannot write \(path): \(BufferedSocket.text(of: errno))", to: 2)
+                printLine("baton send: cannot write \(path): \(BufferedSocket.errorDescription(of: errno))", to: 2)
                 return 2
             }
         }
@@ -31,13 +31,18 @@ package enum SendCommand {
         printLine(
             given.has("json")
                 ? run.statistics.json(options, seconds: seconds) : run.statistics.text(options, seconds: seconds))
-        if run.statistics.accepted == 0, run.statistics.unanswered == 0, run.statistics.refusals.isEmpty { return 3 }
-        return run.statistics.unsent == 0 && run.statistics.unanswered == 0 && run.statistics.failureReason.isEmpty
+        if run.statistics.acceptedCount == 0, run.statistics.unansweredCount == 0,
+            run.statistics.rejectionsByCode.isEmpty
+        {
+            return 3
+        }
+        return run.statistics.unsentCount == 0 && run.statistics.unansweredCount == 0
+            && run.statistics.failureReason.isEmpty
             ? 0 : 1
     }
 
     private static let flags: Set<String> = ["help", "json", "retry", "resend-unanswered", "tls", "starttls"]
-    private static let names: Set<String> = [
+    private static let optionNames: Set<String> = [
         "server", "count", "for", "first", "sessions", "size", "rate", "from", "to", "messages-per-session", "seed",
         "run", "book", "timeout", "give-up", "helo", "pipelining", "user", "password-file",
     ]
@@ -87,50 +92,50 @@ struct SendOptions {
     var servers: [SocketAddress] = []
     var count: Int
     /// The duration of `--for`, in nanoseconds.
-    var limit: Int64?
-    var first: Int
-    var sessions: Int
+    var durationNanoseconds: Int64?
+    var firstMessageNumber: Int
+    var sessionCount: Int
     var size: Int
     var rate: Double?
     var from: String
     var to: [String]
     var messagesPerSession: Int?
     var seed: UInt64
-    var run: String
-    var timeout: Int64
-    var giveUp: Int64
+    var runName: String
+    var timeoutNanoseconds: Int64
+    var giveUpAfterNanoseconds: Int64
     var helo: String
     /// The response of AUTH PLAIN, in base64; nil for no login.
-    var login: String?
+    var authPlainResponse: String?
     var pipelining: Pipelining
     var tls = TLS.off
-    var retries: Bool
+    var shouldRetry: Bool
     var resendsUnanswered: Bool
 
     init(_ given: inout OptionReader) {
         let limit = given.duration("for")
-        self.limit = limit.map(\.nanoseconds)
+        self.durationNanoseconds = limit.map(\.nanoseconds)
         count = given.integer("count", default: limit == nil ? 1 : .max, atLeast: 1)
-        first = given.integer("first", default: 1, atMost: 1_000_000_000_000_000_000)
-        sessions = min(given.integer("sessions", default: 1, atLeast: 1, atMost: 1_000_000), count)
+        firstMessageNumber = given.integer("first", default: 1, atMost: 1_000_000_000_000_000_000)
+        sessionCount = min(given.integer("sessions", default: 1, atLeast: 1, atMost: 1_000_000), count)
         size = given.size("size", default: 4096)
-        rate = given.perSecond("rate")
+        rate = given.ratePerSecond("rate")
         from = given.text("from") ?? "sender%n@example.com"
         to = given.has("to") ? given.texts("to") : ["recipient%n@example.net"]
         messagesPerSession =
             given.has("messages-per-session") ? given.integer("messages-per-session", default: 1, atLeast: 1) : nil
         seed = UInt64(given.integer("seed", default: 1))
         // The default name comes from the start time, so that the sink can tell two runs' messages apart.
-        run = given.text("run") ?? String(NanosecondClock.wall() / 1_000_000, radix: 36)
-        timeout = (given.duration("timeout") ?? .seconds(60)).nanoseconds
-        giveUp = (given.duration("give-up") ?? .seconds(60)).nanoseconds
+        runName = given.text("run") ?? String(NanosecondClock.wall() / 1_000_000, radix: 36)
+        timeoutNanoseconds = (given.duration("timeout") ?? .seconds(60)).nanoseconds
+        giveUpAfterNanoseconds = (given.duration("give-up") ?? .seconds(60)).nanoseconds
         helo = given.text("helo") ?? "send.invalid"
         pipelining = .envelope
         resendsUnanswered = given.has("resend-unanswered")
-        retries = given.has("retry") || resendsUnanswered
+        shouldRetry = given.has("retry") || resendsUnanswered
         for text in given.has("server") ? given.texts("server") : ["127.0.0.1:2525"] {
             guard let address = SocketAddress(lookingUp: text) else {
-                given.refuse("server", text, "HOST:PORT with a known host")
+                given.recordInvalidValue("server", text, "HOST:PORT with a known host")
                 continue
             }
             servers.append(address)
@@ -138,9 +143,10 @@ struct SendOptions {
         if let user = given.text("user") {
             let file = given.text("password-file") ?? ""
             do throws(SecretFile.Refusal) {
-                login = Data([0] + Array(user.utf8) + [0] + (try SecretFile.read(file))).base64EncodedString()
+                authPlainResponse = Data([0] + Array(user.utf8) + [0] + (try SecretFile.read(file)))
+                    .base64EncodedString()
             } catch {
-                given.refuse("password-file", file, "a file with the password of \(user) (\(error))")
+                given.recordInvalidValue("password-file", file, "a file with the password of \(user) (\(error))")
             }
         }
         given.allowOnlyOne("tls", "starttls")
@@ -149,18 +155,18 @@ struct SendOptions {
                 let context = try TLSClientContext()
                 tls = given.has("tls") ? .implicit(context) : .starttls(context)
             } catch {
-                given.refuse("tls", "", "a usable OpenSSL (\(error))")
+                given.recordInvalidValue("tls", "", "a usable OpenSSL (\(error))")
             }
         }
         if let text = given.text("pipelining") {
             if let how = Pipelining(rawValue: text) {
                 pipelining = how
             } else {
-                given.refuse("pipelining", text, "off, envelope or ahead")
+                given.recordInvalidValue("pipelining", text, "off, envelope or ahead")
             }
         }
-        if run.unicodeScalars.map(Character.init).contains(where: { !$0.isLetter && !$0.isNumber && $0 != "_" }) {
-            given.refuse("run", run, "a name of letters, digits and _")
+        if runName.unicodeScalars.map(Character.init).contains(where: { !$0.isLetter && !$0.isNumber && $0 != "_" }) {
+            given.recordInvalidValue("run", runName, "a name of letters, digits and _")
         }
     }
 }

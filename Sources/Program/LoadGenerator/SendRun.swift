@@ -8,8 +8,8 @@ final class SendRun {
     struct Message {
         let number: Int
         /// The wall-clock time of the first attempt in nanoseconds, which is sent in `X-Baton-Sent`.
-        let firstTry: Int64
-        var tries: Int
+        let firstAttemptAt: Int64
+        var attemptCount: Int
     }
 
     let options: SendOptions
@@ -20,17 +20,17 @@ final class SendRun {
     private var signals: SignalPipe?
     private var sessions: [ObjectIdentifier: SendSession] = [:]
     private var idleSessions: [SendSession] = []
-    private var isWakeSet = false
+    private var isWakeUpScheduled = false
     private var nextNumber: Int
     private var isStopping = false
-    private var nextServer = 0
+    private var nextServerIndex = 0
     /// Messages to retry, oldest first, each with the earliest time for its retry.
     private var retryQueue: [(message: Message, from: Int64)] = []
-    private var pending = 0
+    private var inFlightCount = 0
     /// Connections lost since the last 250.
-    private var consecutiveLosses = 0
-    private let started: Int64
-    private var lastAccepted: Int64
+    private var consecutiveLostConnections = 0
+    private let startedAt: Int64
+    private var lastAcceptedAt: Int64
 
     /// The delay before a retry or reconnect. It is short compared with the failover times that a run measures.
     private static let retryDelay = Duration.milliseconds(50)
@@ -39,22 +39,22 @@ final class SendRun {
         self.options = options
         self.messageLog = messageLog
         mail = TestMail(
-            seed: options.seed, from: options.from, to: options.to, size: options.size, run: options.run)
-        nextNumber = options.first
-        started = loop.now
-        lastAccepted = loop.now
+            seed: options.seed, from: options.from, to: options.to, size: options.size, runName: options.runName)
+        nextNumber = options.firstMessageNumber
+        startedAt = loop.now
+        lastAcceptedAt = loop.now
     }
 
     func run() {
         signals = SignalPipe(
-            on: loop, stop: { [self] in isStopping = true },
-            report: { [self] in printLine(statistics.text(options, seconds: elapsed)) })
-        loop.endOfTurn = { [self] in
+            on: loop, onStop: { [self] in isStopping = true },
+            onReport: { [self] in printLine(statistics.text(options, seconds: elapsed)) })
+        loop.onTurnEnd = { [self] in
             messageLog?.flush()
             if isFinished { loop.isStopped = true }
         }
         statistics.startedAt = NanosecondClock.wall()
-        for _ in 0..<options.sessions { connect() }
+        for _ in 0..<options.sessionCount { connect() }
         watchProgress()
         loop.run()
         for item in retryQueue { recordOutcome(item.message, "unsent", reply: "given up") }
@@ -62,15 +62,15 @@ final class SendRun {
         statistics.endedAt = NanosecondClock.wall()
     }
 
-    var elapsed: Double { Double(NanosecondClock.monotonic() - started) / 1e9 }
+    var elapsed: Double { Double(NanosecondClock.monotonic() - startedAt) / 1e9 }
 
-    private var isExhausted: Bool {
-        if nextNumber - options.first >= options.count { return true }
-        guard let limit = options.limit else { return false }
-        return loop.now - started >= limit
+    private var hasReachedSendLimit: Bool {
+        if nextNumber - options.firstMessageNumber >= options.count { return true }
+        guard let limit = options.durationNanoseconds else { return false }
+        return loop.now - startedAt >= limit
     }
 
-    private var isFinished: Bool { pending == 0 && (isStopping || isExhausted && retryQueue.isEmpty) }
+    private var isFinished: Bool { inFlightCount == 0 && (isStopping || hasReachedSendLimit && retryQueue.isEmpty) }
 
     // MARK: Scheduling
 
@@ -78,18 +78,18 @@ final class SendRun {
     func next() -> Message? {
         if let first = retryQueue.first, first.from <= loop.now {
             retryQueue.removeFirst()
-            pending += 1
+            inFlightCount += 1
             return first.message
         }
-        guard !isStopping, !isExhausted, dueAt(nextNumber) <= loop.now else { return nil }
+        guard !isStopping, !hasReachedSendLimit, dueAt(nextNumber) <= loop.now else { return nil }
         defer { nextNumber += 1 }
-        pending += 1
-        return Message(number: nextNumber, firstTry: NanosecondClock.wall(), tries: 0)
+        inFlightCount += 1
+        return Message(number: nextNumber, firstAttemptAt: NanosecondClock.wall(), attemptCount: 0)
     }
 
     private func dueAt(_ number: Int) -> Int64 {
         guard let rate = options.rate else { return 0 }
-        return started + Int64(clampedInteger(Double(number - options.first) / rate * 1e9))
+        return startedAt + Int64(clampedInteger(Double(number - options.firstMessageNumber) / rate * 1e9))
     }
 
     /// Parks a session that has nothing to send, until a message is due.
@@ -99,18 +99,18 @@ final class SendRun {
     }
 
     private func scheduleWakeUp() {
-        guard !isWakeSet, !idleSessions.isEmpty else { return }
+        guard !isWakeUpScheduled, !idleSessions.isEmpty else { return }
         var time = retryQueue.first?.from ?? .max
-        if !isStopping, !isExhausted { time = min(time, dueAt(nextNumber)) }
+        if !isStopping, !hasReachedSendLimit { time = min(time, dueAt(nextNumber)) }
         guard time != .max else { return }
-        isWakeSet = true
-        loop.after(.nanoseconds(max(0, time - loop.now))) { [self] in
-            isWakeSet = false
+        isWakeUpScheduled = true
+        loop.runAfter(.nanoseconds(max(0, time - loop.now))) { [self] in
+            isWakeUpScheduled = false
             // Wake the session that has been idle longest first, so that all sessions share the work.
             let woken = idleSessions.prefix(options.rate == nil ? idleSessions.count : 1)
             idleSessions.removeFirst(woken.count)
             for session in woken where !session.isClosed {
-                session.takeNext()
+                session.startNextTransaction()
                 session.flush()
             }
             scheduleWakeUp()
@@ -120,18 +120,18 @@ final class SendRun {
     // MARK: Outcomes
 
     func recordAcceptance(_ transaction: SendSession.Transaction, reply: String) {
-        pending -= 1
+        inFlightCount -= 1
         let latency = loop.now - transaction.dotSentAt
-        lastAccepted = loop.now
-        consecutiveLosses = 0
-        statistics.accepted += 1
+        lastAcceptedAt = loop.now
+        consecutiveLostConnections = 0
+        statistics.acceptedCount += 1
         statistics.acceptedBytes += transaction.size
         statistics.latencies.add(nanoseconds: latency)
         if let messageLog {
             let words = reply.split(separator: " ")
             let id = words.lastIndex { $0 == "as" }.flatMap { words.dropFirst($0 + 1).first } ?? ""
             messageLog.add(
-                line(
+                logLine(
                     transaction.message, "accepted", id: String(id), digest: transaction.digest, size: transaction.size,
                     latency: latency, recipients: transaction.acceptedRecipients, reply: reply))
         }
@@ -140,36 +140,36 @@ final class SendRun {
     /// Records a rejection, or schedules a retry. The message was certainly not accepted.
     func handleRejection(_ transaction: SendSession.Transaction) {
         let (code, text) = transaction.rejection ?? (0, "no reply")
-        statistics.refusals[code, default: 0] += 1
-        if options.retries, code < 500 {
+        statistics.rejectionsByCode[code, default: 0] += 1
+        if options.shouldRetry, code < 500 {
             scheduleRetry(transaction.message)
         } else {
-            pending -= 1
+            inFlightCount -= 1
             recordOutcome(transaction.message, "refused", reply: text)
         }
     }
 
     /// Handles a connection that ended before the final dot was sent. The message was certainly not accepted.
     func handleInterruption(_ transaction: SendSession.Transaction, _ why: String) {
-        statistics.interrupted += 1
-        if options.retries {
+        statistics.interruptedCount += 1
+        if options.shouldRetry {
             scheduleRetry(transaction.message)
         } else {
-            pending -= 1
+            inFlightCount -= 1
             recordOutcome(transaction.message, "interrupted", reply: why)
         }
     }
 
     /// Handles a final dot that got no reply. The message may or may not have been accepted.
     func handleMissingReply(_ transaction: SendSession.Transaction, _ why: String) {
-        statistics.unanswered += 1
+        statistics.unansweredCount += 1
         if options.resendsUnanswered {
             scheduleRetry(transaction.message)
         } else {
-            pending -= 1
+            inFlightCount -= 1
             if let messageLog {
                 messageLog.add(
-                    line(
+                    logLine(
                         transaction.message, "unanswered", id: "", digest: transaction.digest, size: transaction.size,
                         latency: loop.now - transaction.dotSentAt, recipients: transaction.acceptedRecipients,
                         reply: why))
@@ -178,40 +178,41 @@ final class SendRun {
     }
 
     private func scheduleRetry(_ message: Message) {
-        pending -= 1
+        inFlightCount -= 1
         var message = message
-        message.tries += 1
+        message.attemptCount += 1
         retryQueue.append((message, loop.now + Int64(SendRun.retryDelay.components.attoseconds / 1_000_000_000)))
         scheduleWakeUp()
     }
 
     private func recordOutcome(_ message: Message, _ status: String, reply: String) {
-        statistics.unsent += 1
+        statistics.unsentCount += 1
         if statistics.failureReason.isEmpty || status == "refused" { statistics.failureReason = reply }
         messageLog?.add(
-            line(message, status, id: "", digest: 0, size: 0, latency: 0, recipients: 0, reply: reply))
+            logLine(message, status, id: "", digest: 0, size: 0, latency: 0, recipients: 0, reply: reply))
     }
 
-    static let header =
+    static let logHeader =
         "number,id,status,started,ended,latency_ms,tries,recipients,digest,size,from,reply"
 
-    private func line(
+    private func logLine(
         _ message: Message, _ status: String, id: String, digest: UInt32, size: Int, latency: Int64, recipients: Int,
         reply: String
     ) -> String {
-        let times = "\(SendRun.seconds(message.firstTry)),\(SendRun.seconds(NanosecondClock.wall()))"
-        return "\(mail.run)-\(message.number),\(id),\(status),\(times),\(fixedPoint(Double(latency) / 1e6, 3)),"
-            + "\(message.tries + 1),\(recipients),\(String(digest, radix: 16)),\(size),"
+        let times =
+            "\(SendRun.formatTimestamp(message.firstAttemptAt)),\(SendRun.formatTimestamp(NanosecondClock.wall()))"
+        return "\(mail.runName)-\(message.number),\(id),\(status),\(times),\(fixedPoint(Double(latency) / 1e6, 3)),"
+            + "\(message.attemptCount + 1),\(recipients),\(String(digest, radix: 16)),\(size),"
             + "\(singleLineField(mail.sender(message.number))),\(singleLineField(reply))\n"
     }
 
-    private static func seconds(_ wall: Int64) -> String { fixedPoint(Double(wall) / 1e9, 6) }
+    private static func formatTimestamp(_ wall: Int64) -> String { fixedPoint(Double(wall) / 1e9, 6) }
 
     // MARK: Connections
 
     private func connect() {
-        let server = options.servers[nextServer % options.servers.count]
-        nextServer += 1
+        let server = options.servers[nextServerIndex % options.servers.count]
+        nextServerIndex += 1
         guard let descriptor = server.connect() else { return reconnect() }
         var tls: TLSStream?
         do throws(ConnectionError) {
@@ -220,7 +221,7 @@ final class SendRun {
             }
         } catch {
             close(descriptor)
-            statistics.lastLoss = error.description
+            statistics.lastDisconnectReason = error.description
             return reconnect()
         }
         let session = SendSession(descriptor: descriptor, run: self, tls: tls)
@@ -232,33 +233,35 @@ final class SendRun {
         idleSessions.removeAll { $0 === session }
         guard let why else { return connect() }
         statistics.lostConnections += 1
-        statistics.lastLoss = why
+        statistics.lastDisconnectReason = why
         reconnect()
     }
 
     private func reconnect() {
-        consecutiveLosses += 1
+        consecutiveLostConnections += 1
         // Without retries a server that cannot be reached ends the run, once every session has tried it.
-        if !options.retries, consecutiveLosses > 2 * options.sessions + options.servers.count {
+        if !options.shouldRetry, consecutiveLostConnections > 2 * options.sessionCount + options.servers.count {
             isStopping = true
-            statistics.failureReason = statistics.lastLoss
+            statistics.failureReason = statistics.lastDisconnectReason
         }
-        loop.after(SendRun.retryDelay) { [self] in
+        loop.runAfter(SendRun.retryDelay) { [self] in
             if !isStopping { connect() }
         }
     }
 
     /// Checks once a second for sessions that have timed out, and ends the run after `--give-up` without progress.
     private func watchProgress() {
-        loop.after(.seconds(1)) { [self] in
-            let timeout = options.timeout
+        loop.runAfter(.seconds(1)) { [self] in
+            let timeout = options.timeoutNanoseconds
             for session in Array(sessions.values) where session.isWaiting {
-                if loop.now - session.lastProgress > timeout { session.giveUpWaiting() }
+                if loop.now - session.lastProgressAt > timeout { session.giveUpWaiting() }
             }
             // With a low `--rate`, no message may be due for a while, which is no reason to give up.
-            let isOverdue = !isExhausted && dueAt(nextNumber) < loop.now - options.giveUp
-            if loop.now - lastAccepted > max(timeout, options.giveUp), pending > 0 || !retryQueue.isEmpty || isOverdue {
-                statistics.failureReason = "nothing accepted for \(options.giveUp / 1_000_000_000) s"
+            let isOverdue = !hasReachedSendLimit && dueAt(nextNumber) < loop.now - options.giveUpAfterNanoseconds
+            if loop.now - lastAcceptedAt > max(timeout, options.giveUpAfterNanoseconds),
+                inFlightCount > 0 || !retryQueue.isEmpty || isOverdue
+            {
+                statistics.failureReason = "nothing accepted for \(options.giveUpAfterNanoseconds / 1_000_000_000) s"
                 for session in Array(sessions.values) { session.giveUpWaiting() }
                 isStopping = true
             }

@@ -15,28 +15,28 @@ final class SendSession: BufferedSocket {
         var size = 0
         var dotSentAt: Int64 = 0
         /// The value of `queuedBytes` just after the final dot.
-        var dotEnd = 0
+        var finalDotEndOffset = 0
     }
 
-    private enum Awaited { case greeting, ehlo, helo, startTLS, login, reset, mail, recipient, data, dot, quit }
+    private enum AwaitedReply { case greeting, ehlo, helo, startTLS, login, reset, mail, recipient, data, dot, quit }
 
     private unowned let run: SendRun
-    private var awaitedReplies: [Awaited] = []
+    private var awaitedReplies: [AwaitedReply] = []
     /// `envelopeTransaction` is sending its envelope; `finishingTransaction` awaits the reply to its final dot.
     private var envelopeTransaction: Transaction?
     private var finishingTransaction: Transaction?
     /// The commands that must wait for the reply to the previous command; used only without pipelining.
-    private var held: [(String, Awaited)] = []
-    private var pipelines = false
-    private var pipelinesAhead = false
+    private var pendingCommands: [(String, AwaitedReply)] = []
+    private var usesPipelining = false
+    private var pipelinesNextEnvelope = false
     private var isReady = false
     private var mustReset = false
-    private var messages = 0
-    private(set) var lastProgress: Int64
+    private var messageCount = 0
+    private(set) var lastProgressAt: Int64
 
     init(descriptor: Int32, run: SendRun, tls: TLSStream?) {
         self.run = run
-        lastProgress = run.loop.now
+        lastProgressAt = run.loop.now
         awaitedReplies = [.greeting]
         super.init(descriptor: descriptor, loop: run.loop, isConnecting: true, tls: tls)
     }
@@ -45,16 +45,18 @@ final class SendSession: BufferedSocket {
     var isWaiting: Bool { !awaitedReplies.isEmpty }
 
     /// Starts the next transaction if a message is due. The caller must call `flush`.
-    func takeNext() {
-        guard isReady, envelopeTransaction == nil, held.isEmpty, finishingTransaction == nil || pipelinesAhead else {
+    func startNextTransaction() {
+        guard isReady, envelopeTransaction == nil, pendingCommands.isEmpty,
+            finishingTransaction == nil || pipelinesNextEnvelope
+        else {
             return
         }
-        if let limit = run.options.messagesPerSession, messages >= limit {
+        if let limit = run.options.messagesPerSession, messageCount >= limit {
             if finishingTransaction == nil, awaitedReplies.isEmpty { sendCommand("QUIT", .quit) }
             return
         }
         guard let message = run.next() else { return run.park(self) }
-        messages += 1
+        messageCount += 1
         envelopeTransaction = Transaction(message: message)
         if mustReset { sendCommand("RSET", .reset) }
         mustReset = false
@@ -63,18 +65,18 @@ final class SendSession: BufferedSocket {
         sendCommand("DATA", .data)
     }
 
-    private func sendCommand(_ line: String, _ expected: Awaited) {
-        if pipelines || awaitedReplies.isEmpty {
+    private func sendCommand(_ line: String, _ expected: AwaitedReply) {
+        if usesPipelining || awaitedReplies.isEmpty {
             output.append(contentsOf: line.utf8)
             output.append(contentsOf: [0x0d, 0x0a])
             awaitedReplies.append(expected)
         } else {
-            held.append((line, expected))
+            pendingCommands.append((line, expected))
         }
     }
 
     override func consumeInput(_ bytes: UnsafeRawBufferPointer) -> Int {
-        lastProgress = loop.now
+        lastProgressAt = loop.now
         var start = 0
         while !isClosed, let end = bytes[start...].firstIndex(of: 0x0a) {
             let line = UnsafeRawBufferPointer(rebasing: bytes[start...end])
@@ -104,7 +106,7 @@ final class SendSession: BufferedSocket {
         case .ehlo:
             if case .starttls = run.options.tls, tls == nil { return sendCommand("STARTTLS", .startTLS) }
             if !isPositive { return sendCommand("HELO \(run.options.helo)", .helo) }
-            if let login = run.options.login { return sendCommand("AUTH PLAIN \(login)", .login) }
+            if let login = run.options.authPlainResponse { return sendCommand("AUTH PLAIN \(login)", .login) }
             isReady = true
         case .startTLS:
             guard isPositive, case .starttls(let context) = run.options.tls else {
@@ -131,11 +133,11 @@ final class SendSession: BufferedSocket {
             return run.removeSession(self, why: nil)
         }
         if code == 421, !isClosed { return abandon(SendSession.text(line)) }
-        if awaitedReplies.isEmpty, !held.isEmpty {
-            let (next, expected) = held.removeFirst()
+        if awaitedReplies.isEmpty, !pendingCommands.isEmpty {
+            let (next, expected) = pendingCommands.removeFirst()
             sendCommand(next, expected)
         }
-        takeNext()
+        startNextTransaction()
     }
 
     private func recordRejection(_ code: Int, _ line: UnsafeRawBufferPointer) {
@@ -151,8 +153,8 @@ final class SendSession: BufferedSocket {
             return run.handleRejection(transaction)
         }
         (transaction.digest, transaction.size) = run.mail.append(
-            transaction.message.number, stamp: transaction.message.firstTry, to: &output)
-        transaction.dotEnd = queuedBytes
+            transaction.message.number, stamp: transaction.message.firstAttemptAt, to: &output)
+        transaction.finalDotEndOffset = queuedBytes
         transaction.dotSentAt = loop.now
         awaitedReplies.append(.dot)
         finishingTransaction = transaction
@@ -178,7 +180,7 @@ final class SendSession: BufferedSocket {
     override func handleDisconnect(_ why: String) {
         if let transaction = finishingTransaction {
             // If the final dot is still in the output buffer, the server cannot have accepted the message.
-            if sentBytes >= transaction.dotEnd {
+            if sentBytes >= transaction.finalDotEndOffset {
                 run.handleMissingReply(transaction, why)
             } else {
                 run.handleInterruption(transaction, why)
@@ -195,8 +197,8 @@ final class SendSession: BufferedSocket {
     private func recordExtension(_ line: UnsafeRawBufferPointer) {
         guard awaitedReplies.first == .ehlo, line.count >= 14 else { return }
         if SendSession.text(line).dropFirst(4).uppercased() == "PIPELINING" {
-            pipelines = run.options.pipelining != .off
-            pipelinesAhead = run.options.pipelining == .ahead
+            usesPipelining = run.options.pipelining != .off
+            pipelinesNextEnvelope = run.options.pipelining == .ahead
         }
     }
 

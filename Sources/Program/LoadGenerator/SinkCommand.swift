@@ -4,31 +4,32 @@ internal import Glibc
 /// `baton sink`: a test upstream with scripted replies that records each message.
 package enum SinkCommand {
     package static func run(_ arguments: [String]) async -> Int32 {
-        var given = OptionReader(arguments, known: names, flags: ["help", "json"])
+        var given = OptionReader(arguments, known: optionNames, flags: ["help", "json"])
         if given.has("help") {
             printLine(help)
             return 0
         }
         var replies = SinkReplies(seed: UInt64(given.integer("seed", default: 1)))
         for text in given.texts("reply") where !replies.add(text) {
-            given.refuse("reply", text, "STAGE=CODE TEXT@PERCENT% with a stage of connect, ehlo, mail, rcpt, data, dot")
+            given.recordInvalidValue(
+                "reply", text, "STAGE=CODE TEXT@PERCENT% with a stage of connect, ehlo, mail, rcpt, data, dot")
         }
-        replies.switchFile = given.text("reply-while")
+        replies.activationFile = given.text("reply-while")
         let without = Set(given.texts("without").map { $0.uppercased() })
         let delay = given.duration("delay") ?? .zero
         let limit = given.has("count") ? given.integer("count", default: 1, atLeast: 1) : nil
         let text = given.text("listen") ?? "127.0.0.1:2555"
         let address = SocketAddress(lookingUp: text)
-        if address == nil { given.refuse("listen", text, "HOST:PORT with a known host") }
-        guard let address, given.problem == nil else {
-            printLine("baton sink: \(given.problem ?? "") (see baton sink --help)", to: 2)
+        if address == nil { given.recordInvalidValue("listen", text, "HOST:PORT with a known host") }
+        guard let address, given.firstError == nil else {
+            printLine("baton sink: \(given.firstError ?? "") (see baton sink --help)", to: 2)
             return 2
         }
         var messageLog: MessageLog?
         if let path = given.text("book") {
-            messageLog = MessageLog(path: path, header: SinkRun.header)
+            messageLog = MessageLog(path: path, header: SinkRun.logHeader)
             guard messageLog != nil else {
-                printLine("baton sink: cannot write \(path): \(BufferedSocket.text(of: errno))", to: 2)
+                printLine("baton sink: cannot write \(path): \(BufferedSocket.errorDescription(of: errno))", to: 2)
                 return 2
             }
         }
@@ -38,9 +39,9 @@ package enum SinkCommand {
             return 2
         }
         let run = SinkRun(
-            replies: replies, delay: delay, extensions: extensions.filter { !without.contains($0) },
+            replies: replies, delay: delay, ehloReply: extensions.filter { !without.contains($0) },
             messageLog: messageLog,
-            keepDirectory: given.text("keep"), limit: limit)
+            saveDirectory: given.text("keep"), messageLimit: limit)
         if !given.has("json") {
             printLine("baton sink: listening on \(text.split(atLast: ":")?.before ?? text):\(port)")
         }
@@ -49,7 +50,7 @@ package enum SinkCommand {
         return 0
     }
 
-    private static let names: Set<String> = [
+    private static let optionNames: Set<String> = [
         "listen", "reply", "reply-while", "delay", "count", "book", "keep", "without", "seed",
     ]
     private static let extensions = ["PIPELINING", "SIZE 104857600", "8BITMIME", "SMTPUTF8", "ENHANCEDSTATUSCODES"]

@@ -12,15 +12,15 @@ struct SinkContent {
     /// The number of bytes that the checksum covers.
     private(set) var size = 0
     /// The value of `X-Baton-Number`, `RUN-NUMBER`; empty if the field is missing.
-    private(set) var number: [UInt8] = []
+    private(set) var messageNumber: [UInt8] = []
     /// Microseconds since 1970 of the first try, from `X-Baton-Sent`.
     private(set) var sentAt: Int64 = 0
     /// The whole dot-stuffed message; filled only with `--keep`.
-    private(set) var kept: [UInt8] = []
+    private(set) var savedContent: [UInt8] = []
     private let savesContent: Bool
     private var isInHeader = true
     /// The last two bytes consumed. A dot ends the message only after CRLF; the initial value allows an empty message.
-    private var last: (UInt8, UInt8) = (0x0d, 0x0a)
+    private var lastTwoBytes: (UInt8, UInt8) = (0x0d, 0x0a)
     private static let headerLimit = 64 << 10
 
     init(keeps: Bool) { self.savesContent = keeps }
@@ -33,13 +33,17 @@ struct SinkContent {
             // The header is parsed only when it is complete. Until then nothing is consumed.
             guard let start = readHeader(content, isLast: isComplete) else { return (0, false) }
             isInHeader = false
-            keep(content)
-            digest(UnsafeRawBufferPointer(rebasing: content[start...]))
+            saveIfEnabled(content)
+            updateChecksum(UnsafeRawBufferPointer(rebasing: content[start...]))
         } else {
-            keep(content)
-            digest(content)
+            saveIfEnabled(content)
+            updateChecksum(content)
         }
-        if end >= 2 { last = (bytes[end - 2], bytes[end - 1]) } else if end == 1 { last = (last.1, bytes[0]) }
+        if end >= 2 {
+            lastTwoBytes = (bytes[end - 2], bytes[end - 1])
+        } else if end == 1 {
+            lastTwoBytes = (lastTwoBytes.1, bytes[0])
+        }
         return (isComplete ? end + 3 : end, isComplete)
     }
 
@@ -50,8 +54,8 @@ struct SinkContent {
         while from < bytes.count, let found = memchr(base + from, 0x2e, bytes.count - from) {
             let dot = UnsafeRawPointer(found) - base
             from = dot + 1
-            let before = dot >= 1 ? bytes[dot - 1] : last.1
-            let beforeThat = dot >= 2 ? bytes[dot - 2] : dot == 1 ? last.1 : last.0
+            let before = dot >= 1 ? bytes[dot - 1] : lastTwoBytes.1
+            let beforeThat = dot >= 2 ? bytes[dot - 2] : dot == 1 ? lastTwoBytes.1 : lastTwoBytes.0
             guard before == 0x0a, beforeThat == 0x0d else { continue }
             if dot + 2 >= bytes.count {
                 if dot + 1 < bytes.count, bytes[dot + 1] != 0x0d { continue }
@@ -71,7 +75,7 @@ struct SinkContent {
             let next = newline + 1
             if newline - line <= 1 { return start ?? next }
             if let value = SinkContent.value(of: "x-baton-number:", bytes, line, next) {
-                number = Array(value)
+                messageNumber = Array(value)
                 start = line
             } else if let value = SinkContent.value(of: "x-baton-sent:", bytes, line, next) {
                 sentAt = value.reduce(0) { ($0 &* 10) &+ Int64($1) &- 0x30 }
@@ -94,12 +98,12 @@ struct SinkContent {
         return bytes[first..<last]
     }
 
-    private mutating func digest(_ bytes: UnsafeRawBufferPointer) {
+    private mutating func updateChecksum(_ bytes: UnsafeRawBufferPointer) {
         checksum.update(bytes.bytes)
         size += bytes.count
     }
 
-    private mutating func keep(_ bytes: UnsafeRawBufferPointer) {
-        if savesContent { kept.append(contentsOf: bytes) }
+    private mutating func saveIfEnabled(_ bytes: UnsafeRawBufferPointer) {
+        if savesContent { savedContent.append(contentsOf: bytes) }
     }
 }

@@ -8,11 +8,11 @@ struct SinkReplies {
     enum Answer {
         case reply([UInt8], code: Int)
         /// Closes the connection without a reply.
-        case drop
+        case disconnect
         /// At the final dot: accepts the message, and closes the connection without a reply.
-        case lose
+        case acceptAndDisconnect
         /// Never answers.
-        case silence
+        case neverReply
     }
 
     private struct Rule {
@@ -23,7 +23,7 @@ struct SinkReplies {
     private var rules = [[Rule]](repeating: [], count: Stage.allCases.count)
     private var random: SeededRandom
     /// If set, the rules apply only while this file exists.
-    var switchFile: String?
+    var activationFile: String?
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
@@ -43,11 +43,11 @@ struct SinkReplies {
         }
         let rule: Rule
         switch answer {
-        case "drop": rule = Rule(chance: chance, answer: .drop)
+        case "drop": rule = Rule(chance: chance, answer: .disconnect)
         case "lose":
             guard stage == .dot else { return false }
-            rule = Rule(chance: chance, answer: .lose)
-        case "silence": rule = Rule(chance: chance, answer: .silence)
+            rule = Rule(chance: chance, answer: .acceptAndDisconnect)
+        case "silence": rule = Rule(chance: chance, answer: .neverReply)
         default:
             guard let code = Int(answer.prefix(3)), (200..<600).contains(code) else { return false }
             let line = answer.utf8.count < 5 ? "\(answer) as told" : String(answer)
@@ -61,7 +61,7 @@ struct SinkReplies {
     mutating func answer(at stage: Stage) -> Answer? {
         let list = rules[SinkReplies.index(stage)]
         if list.isEmpty { return nil }
-        if let switchFile, access(switchFile, F_OK) != 0 { return nil }
+        if let activationFile, access(activationFile, F_OK) != 0 { return nil }
         for rule in list where rule.chance >= 1 || random.chance(rule.chance) { return rule.answer }
         return nil
     }

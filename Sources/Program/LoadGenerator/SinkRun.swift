@@ -8,40 +8,40 @@ final class SinkRun {
     let delay: Duration
     var statistics = SinkStatistics()
     /// The complete reply to EHLO.
-    let extensions: [UInt8]
+    let ehloReply: [UInt8]
     private let messageLog: MessageLog?
-    private let keepDirectory: String?
-    private let limit: Int?
+    private let saveDirectory: String?
+    private let messageLimit: Int?
     private var listener: SinkListener?
     private var signals: SignalPipe?
     private var sessions: Set<ObjectIdentifier> = []
-    private var connections = 0
+    private var connectionCount = 0
 
     init(
-        replies: SinkReplies, delay: Duration, extensions: [String], messageLog: MessageLog?, keepDirectory: String?,
-        limit: Int?
+        replies: SinkReplies, delay: Duration, ehloReply: [String], messageLog: MessageLog?, saveDirectory: String?,
+        messageLimit: Int?
     ) {
         self.replies = replies
         self.delay = delay
         self.messageLog = messageLog
-        self.keepDirectory = keepDirectory
-        self.limit = limit
-        let lines = ["sink.invalid"] + extensions
-        self.extensions = Array(
+        self.saveDirectory = saveDirectory
+        self.messageLimit = messageLimit
+        let lines = ["sink.invalid"] + ehloReply
+        self.ehloReply = Array(
             lines.enumerated().map { "250\($0.offset == lines.count - 1 ? " " : "-")\($0.element)\r\n" }.joined().utf8)
     }
 
-    var savesContent: Bool { keepDirectory != nil }
+    var savesContent: Bool { saveDirectory != nil }
 
     /// Serves a listening socket until a signal arrives or `--count` is reached.
     func run(listening descriptor: Int32) {
         signals = SignalPipe(
-            on: loop, stop: { [self] in loop.isStopped = true }, report: { [self] in printLine(statistics.text) })
+            on: loop, onStop: { [self] in loop.isStopped = true }, onReport: { [self] in printLine(statistics.text) })
         listener = SinkListener(descriptor: descriptor, run: self)
         loop.run()
     }
 
-    static let header = "number,time,from,recipients,digest,size,connection"
+    static let logHeader = "number,time,from,recipients,digest,size,connection"
 
     func recordArrival(
         _ content: SinkContent, from sender: [UInt8], to recipients: [UInt8], recipients count: Int, connection: Int
@@ -49,9 +49,9 @@ final class SinkRun {
         let wall = NanosecondClock.wall()
         statistics.record(content, recipients: count, at: wall)
         // First, so that every row of the book has its file.
-        if let keepDirectory { save(content, in: keepDirectory) }
+        if let saveDirectory { save(content, in: saveDirectory) }
         if let messageLog {
-            let number = String(decoding: content.number, as: UTF8.self)
+            let number = String(decoding: content.messageNumber, as: UTF8.self)
             let addresses = singleLineField(String(decoding: recipients, as: UTF8.self))
             messageLog.add(
                 "\(singleLineField(number)),\(fixedPoint(Double(wall) / 1e9, 6)),"
@@ -60,18 +60,18 @@ final class SinkRun {
             // Before the reply, so that the file has every message that a client knows to be delivered.
             messageLog.flush()
         }
-        if let limit, statistics.arrived >= limit {
+        if let messageLimit, statistics.arrivalCount >= messageLimit {
             // Stop at the end of this turn, after the reply has been sent.
-            loop.after(.zero) { [self] in loop.isStopped = true }
+            loop.runAfter(.zero) { [self] in loop.isStopped = true }
         }
     }
 
     func addSession(_ descriptor: Int32) {
-        connections += 1
+        connectionCount += 1
         statistics.connections += 1
-        let session = SinkSession(descriptor: descriptor, run: self, number: connections)
+        let session = SinkSession(descriptor: descriptor, run: self, connectionNumber: connectionCount)
         if !session.isClosed { sessions.insert(ObjectIdentifier(session)) }
-        statistics.mostSessions = max(statistics.mostSessions, sessions.count)
+        statistics.peakSessionCount = max(statistics.peakSessionCount, sessions.count)
     }
 
     func removeSession(_ session: SinkSession) { sessions.remove(ObjectIdentifier(session)) }
@@ -79,9 +79,9 @@ final class SinkRun {
     /// Writes the message without dot-stuffing to `N.eml.part`, and renames it to `N.eml` when it is complete.
     private func save(_ content: SinkContent, in directory: String) {
         var mail: [UInt8] = []
-        mail.reserveCapacity(content.kept.count)
+        mail.reserveCapacity(content.savedContent.count)
         var isLineStart = true
-        for byte in content.kept {
+        for byte in content.savedContent {
             if isLineStart, byte == 0x2e {
                 isLineStart = false
                 continue
@@ -89,7 +89,7 @@ final class SinkRun {
             mail.append(byte)
             isLineStart = byte == 0x0a
         }
-        let path = "\(directory)/\(statistics.arrived).eml"
+        let path = "\(directory)/\(statistics.arrivalCount).eml"
         let descriptor = baton_open(path + ".part", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
         guard descriptor >= 0 else { return printLine("baton sink: cannot write \(path)", to: 2) }
         var written = 0

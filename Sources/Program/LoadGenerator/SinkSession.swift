@@ -6,7 +6,7 @@ final class SinkSession: BufferedSocket {
     private enum State { case command, content(SinkContent) }
 
     private unowned let run: SinkRun
-    private let number: Int
+    private let connectionNumber: Int
     private var state = State.command
     private var isInTransaction = false
     private var sender: [UInt8] = []
@@ -18,9 +18,9 @@ final class SinkSession: BufferedSocket {
     /// A `lose` rule has triggered: the message is recorded, but gets no reply.
     private var omitsFinalReply = false
 
-    init(descriptor: Int32, run: SinkRun, number: Int) {
+    init(descriptor: Int32, run: SinkRun, connectionNumber: Int) {
         self.run = run
-        self.number = number
+        self.connectionNumber = connectionNumber
         super.init(descriptor: descriptor, loop: run.loop)
         if !applyRule(at: .connect) { appendReply("220 sink.invalid ESMTP baton sink\r\n") }
         respond()
@@ -60,7 +60,7 @@ final class SinkSession: BufferedSocket {
     private func handleCommand(_ line: UnsafeRawBufferPointer) {
         switch SinkSession.verb(line) {
         case "EHLO":
-            if !applyRule(at: .ehlo) { output.append(contentsOf: run.extensions) }
+            if !applyRule(at: .ehlo) { output.append(contentsOf: run.ehloReply) }
             isInTransaction = false
         case "HELO":
             if !applyRule(at: .ehlo) { appendReply("250 sink.invalid\r\n") }
@@ -69,7 +69,7 @@ final class SinkSession: BufferedSocket {
             if isInTransaction { return appendReply("503 5.5.1 Nested MAIL\r\n") }
             if applyRule(at: .mail) { return }
             isInTransaction = true
-            SinkSession.path(line, into: &sender)
+            SinkSession.copyAddress(line, into: &sender)
             recipients.removeAll(keepingCapacity: true)
             recipientCount = 0
             appendReply("250 2.1.0 Ok\r\n")
@@ -78,7 +78,7 @@ final class SinkSession: BufferedSocket {
             if applyRule(at: .rcpt) { return }
             if recipientCount > 0 { recipients.append(0x20) }
             recipientCount += 1
-            SinkSession.path(line, into: &recipients, keeping: true)
+            SinkSession.copyAddress(line, into: &recipients, keeping: true)
             appendReply("250 2.1.5 Ok\r\n")
         case "DATA":
             if recipientCount == 0 || !isInTransaction { return appendReply("554 5.5.1 No valid recipients\r\n") }
@@ -100,11 +100,12 @@ final class SinkSession: BufferedSocket {
             if !omitsFinalReply { return }
             omitsFinalReply = false
             return run.recordArrival(
-                content, from: sender, to: recipients, recipients: recipientCount, connection: number)
+                content, from: sender, to: recipients, recipients: recipientCount, connection: connectionNumber)
         }
-        run.recordArrival(content, from: sender, to: recipients, recipients: recipientCount, connection: number)
+        run.recordArrival(
+            content, from: sender, to: recipients, recipients: recipientCount, connection: connectionNumber)
         output.append(contentsOf: "250 2.0.0 Ok: queued as ".utf8)
-        output.append(contentsOf: String(run.statistics.arrived).utf8)
+        output.append(contentsOf: String(run.statistics.arrivalCount).utf8)
         output.append(contentsOf: [0x0d, 0x0a])
     }
 
@@ -116,16 +117,16 @@ final class SinkSession: BufferedSocket {
             run.statistics.replies["\(stage.rawValue) \(code)", default: 0] += 1
             output.append(contentsOf: bytes)
             if code == 421 || stage == .connect && code >= 400 { isClosing = true }
-        case .lose:
+        case .acceptAndDisconnect:
             run.statistics.replies["\(stage.rawValue) lose", default: 0] += 1
             omitsFinalReply = true
             output.removeAll()
             isClosing = true
-        case .drop:
+        case .disconnect:
             run.statistics.replies["\(stage.rawValue) drop", default: 0] += 1
             output.removeAll()
             isClosing = true
-        case .silence:
+        case .neverReply:
             run.statistics.replies["\(stage.rawValue) silence", default: 0] += 1
             isSilent = true
         }
@@ -144,7 +145,7 @@ final class SinkSession: BufferedSocket {
         guard run.delay > .zero, !output.isEmpty else { return send() }
         let replies = output
         output.removeAll(keepingCapacity: true)
-        loop.after(run.delay) { [self] in
+        loop.runAfter(run.delay) { [self] in
             if isClosed { return }
             output.append(contentsOf: replies)
             send()
@@ -180,7 +181,7 @@ final class SinkSession: BufferedSocket {
     }
 
     /// Appends the address between the angle brackets to `target`, which is cleared first unless `keeping` is true.
-    private static func path(_ line: UnsafeRawBufferPointer, into target: inout [UInt8], keeping: Bool = false) {
+    private static func copyAddress(_ line: UnsafeRawBufferPointer, into target: inout [UInt8], keeping: Bool = false) {
         if !keeping { target.removeAll(keepingCapacity: true) }
         guard let open = line.firstIndex(of: 0x3c), let end = line[open...].firstIndex(of: 0x3e) else { return }
         target.append(contentsOf: UnsafeRawBufferPointer(rebasing: line[(open + 1)..<end]))

@@ -6,38 +6,38 @@ internal import Primitives
 /// adds above. `baton sink` computes its checksum over the same range.
 struct TestMail {
     /// The run's name, which precedes the number in `X-Baton-Number`.
-    let run: String
+    let runName: String
     private let from: String
     private let to: [String]
     private let size: Int
     /// Several different bodies, so that a message delivered with another's body is detected.
     private var bodies: [[UInt8]] = []
-    private static let variants = 8
+    private static let bodyVariantCount = 8
 
-    init(seed: UInt64, from: String, to: [String], size: Int, run: String) {
-        self.run = run
+    init(seed: UInt64, from: String, to: [String], size: Int, runName: String) {
+        self.runName = runName
         self.from = from
         self.to = to
         self.size = size
         var random = SeededRandom(seed: seed)
-        for _ in 0..<TestMail.variants { bodies.append(TestMail.body(size: size, &random)) }
+        for _ in 0..<TestMail.bodyVariantCount { bodies.append(TestMail.body(size: size, &random)) }
     }
 
     /// Replaces `%n` with the number: `a%n@example.com` becomes `a17@example.com`.
-    static func filled(_ pattern: String, _ number: Int) -> String {
+    static func substitutingNumber(_ pattern: String, _ number: Int) -> String {
         pattern.replacing(bytes: "%n", with: String(number))
     }
 
-    func sender(_ number: Int) -> String { TestMail.filled(from, number) }
+    func sender(_ number: Int) -> String { TestMail.substitutingNumber(from, number) }
 
-    func recipients(_ number: Int) -> [String] { to.map { TestMail.filled($0, number) } }
+    func recipients(_ number: Int) -> [String] { to.map { TestMail.substitutingNumber($0, number) } }
 
     /// Appends a dot-stuffed message with its final dot, and returns its checksum and size without the dot. `stamp` is
     /// the time of the first attempt, from which the sink computes latencies.
     func append(_ number: Int, stamp: Int64, to output: inout [UInt8]) -> (digest: UInt32, size: Int) {
         let start = output.count
         output.append(contentsOf: "X-Baton-Number: ".utf8)
-        output.append(contentsOf: run.utf8)
+        output.append(contentsOf: runName.utf8)
         output.append(0x2d)
         TestMail.append(number, to: &output)
         output.append(contentsOf: "\r\nX-Baton-Sent: ".utf8)
@@ -47,7 +47,7 @@ struct TestMail {
         output.append(contentsOf: ">\r\nTo: <".utf8)
         output.append(contentsOf: (recipients(number).first ?? "").utf8)
         output.append(contentsOf: ">\r\nMessage-ID: <".utf8)
-        output.append(contentsOf: run.utf8)
+        output.append(contentsOf: runName.utf8)
         output.append(0x2e)
         TestMail.append(number, to: &output)
         output.append(contentsOf: "@send.invalid>\r\nDate: ".utf8)

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// A Postfix table that is keyed by mail address, represented as a list of patterns in which the first match wins.
 ///
-/// Postfix chains several such tables. The conversion runs each pattern's `sample` through the chain, and writes the result.
+/// Postfix chains several such tables. The conversion runs each pattern's `sampleAddress` through the chain, and writes the result.
 struct AddressMap {
     struct Rule {
         /// An address in lower case, or a pattern with `*`.
@@ -39,21 +39,22 @@ struct AddressMap {
 }
 
 extension String {
-    /// The text that replaces `*` in a `sample`. No real table has an entry for it.
-    static let anything = "x0-any"
+    /// The text that replaces `*` in a `sampleAddress`. No real table has an entry for it.
+    static let wildcardPlaceholder = "x0-any"
 
     var isWildcard: Bool { contains(bytes: "*") }
     var localPart: String { split(atLast: "@")?.before ?? self }
     var domainPart: String { split(atLast: "@")?.after ?? "" }
 
     /// An address that this pattern matches, but no narrower pattern does.
-    var sample: String { (self == "*" ? "*@*" : self).replacing(bytes: "*", with: .anything) }
+    var sampleAddress: String { (self == "*" ? "*@*" : self).replacing(bytes: "*", with: .wildcardPlaceholder) }
 
     /// Turns this address, the result of rewriting `pattern.sample`, into a target for Baton's configuration: `@domain` if the
     /// local part is unchanged. Nil if the configuration cannot express the result.
     func asTarget(of pattern: String) -> String? {
-        let target = pattern.localPart.isWildcard && localPart == pattern.sample.localPart ? "@" + domainPart : self
-        return target.contains(bytes: .anything) || Address(addressOrDomain: target) == nil ? nil : target
+        let target =
+            pattern.localPart.isWildcard && localPart == pattern.sampleAddress.localPart ? "@" + domainPart : self
+        return target.contains(bytes: .wildcardPlaceholder) || Address(addressOrDomain: target) == nil ? nil : target
     }
 }
 
@@ -85,7 +86,7 @@ extension Converter {
                 addDifference(
                     entry.origin, "not converted: Baton does not reject the unknown users of a virtual alias domain")
             } else {
-                for domain in ([origin] + localDomains).unique { add("\(entry.key)@\(domain)", rank: 1) }
+                for domain in ([originDomain] + localDomains).unique { add("\(entry.key)@\(domain)", rank: 1) }
             }
         }
         return AddressMap(Array(ranks.joined()))
@@ -109,15 +110,15 @@ extension Converter {
     }
 
     /// The addresses to which the rule rewrites this address.
-    func results(of rule: AddressMap.Rule, for address: String) -> [String] {
+    func rewrittenAddresses(of rule: AddressMap.Rule, for address: String) -> [String] {
         let value = rule.value.hasPrefix(bytes: "@") ? address.localPart + rule.value : rule.value
-        return MailboxList.addresses(in: value.utf8).flatMap { $0.hasPrefix(bytes: "\"") ? [$0] : $0.words }
-            .map { $0.contains(bytes: "@") ? $0 : "\($0)@\(origin)" }
+        return MailboxList.addresses(in: value.utf8).flatMap { $0.hasPrefix(bytes: "\"") ? [$0] : $0.postfixListItems }
+            .map { $0.contains(bytes: "@") ? $0 : "\($0)@\(originDomain)" }
     }
 
     /// Rewrites an address by a single lookup, as in generic(5).
     func rewrite(_ address: String, by map: AddressMap) -> String {
-        map.rule(for: address).flatMap { results(of: $0, for: address).first } ?? address
+        map.rule(for: address).flatMap { rewrittenAddresses(of: $0, for: address).first } ?? address
     }
 
     /// Repeats the lookup until nothing changes, as in canonical(5). Like Postfix, it stops after ten lookups.
@@ -128,7 +129,7 @@ extension Converter {
     /// The canonical maps that apply to a class of addresses, such as `envelope_sender`.
     func canonicalMaps(for addressClass: String, isNarrowed: Bool) -> [AddressMap] {
         [addressClass.hasSuffix("sender") ? "sender_canonical" : "recipient_canonical", "canonical"]
-            .filter { main["\($0)_classes"].words.contains(addressClass) }
+            .filter { mainParameters["\($0)_classes"].postfixListItems.contains(addressClass) }
             .map { addressMap("\($0)_maps", isNarrowed: isNarrowed) }
     }
 }

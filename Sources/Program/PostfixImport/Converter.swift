@@ -4,7 +4,7 @@ internal import Primitives
 final class Converter {
     let postfix: any PostfixInstallation
     /// The settings of main.cf.
-    let main: Parameters
+    let mainParameters: Parameters
     let services: [Service]
     var files: [String: [UInt8]] = [:]
     /// Patterns to which Postfix's restrictions limit senders and recipients.
@@ -14,16 +14,16 @@ final class Converter {
     var rejectedSenders: [[String]] = []
     var tables: [String: LookupTable] = [:]
     private(set) var differences: [String] = []
-    private var reported: Set<String> = []
+    private var reportedDifferences: Set<String> = []
     /// The settings that the conversion has read, prefixed with `SERVICE/TYPE/` if master.cf overrides them.
-    private let used = Parameters.Usage()
+    private let parameterUsage = Parameters.Usage()
 
     init(_ postfix: any PostfixInstallation) throws(ImportFailure) {
         self.postfix = postfix
         let (output, warnings) = try postfix.run("postconf", ["-x"])
-        main = Parameters(output, used: used)
+        mainParameters = Parameters(output, usage: parameterUsage)
         services = Service.all(try postfix.run("postconf", ["-M"]).output, try postfix.run("postconf", ["-P"]).output)
-        explicit = Parameters.assignments(try postfix.run("postconf", ["-n"]).output)
+        explicitSettings = Parameters.assignments(try postfix.run("postconf", ["-n"]).output)
         defaults = Dictionary(Parameters.assignments(try postfix.run("postconf", ["-d"]).output)) { $1 }
         guard !services.isEmpty else { throw ImportFailure("master.cf is missing or defines no service") }
         try rejectAttachedOptions()
@@ -36,7 +36,8 @@ final class Converter {
 
     /// Postfix obeys `-oname=value`, but postconf misreads it, which could hide a restriction.
     private func rejectAttachedOptions() throws(ImportFailure) {
-        let text = String(decoding: try postfix.read(main.peek("config_directory") + "/master.cf"), as: UTF8.self)
+        let text = String(
+            decoding: try postfix.read(mainParameters.peek("config_directory") + "/master.cf"), as: UTF8.self)
         for (number, line) in text.logicalLines {
             let words = line.split(whereSeparator: \.isWhitespace).dropFirst(7)
             guard ["smtpd", "postscreen", "smtp", "cleanup"].contains(words.first),
@@ -47,33 +48,33 @@ final class Converter {
     }
 
     /// The settings that main.cf sets explicitly, without expansion of `$name`.
-    private let explicit: [(name: String, value: String)]
+    private let explicitSettings: [(name: String, value: String)]
     private let defaults: [String: String]
 
     func addDifference(_ subject: String, _ text: String) {
-        if reported.insert("\(subject): \(text)").inserted { differences.append("\(subject): \(text)") }
+        if reportedDifferences.insert("\(subject): \(text)").inserted { differences.append("\(subject): \(text)") }
     }
 
-    func isExplicit(_ name: String) -> Bool { explicit.contains { $0.name == name } }
+    func isExplicit(_ name: String) -> Bool { explicitSettings.contains { $0.name == name } }
 
     /// The settings as this service sees them. postconf applies the overrides, because other defaults depend on them.
     func parameters(of service: Service) throws(ImportFailure) -> Parameters {
-        guard !service.overrides.isEmpty else { return main }
+        guard !service.overrides.isEmpty else { return mainParameters }
         let options = service.overrides.flatMap { ["-o", "\($0.name)=\($0.value)"] }
-        return Parameters(try postfix.run("postconf", ["-x"] + options).output, used: used, service: service)
+        return Parameters(try postfix.run("postconf", ["-x"] + options).output, usage: parameterUsage, service: service)
     }
 
     /// `myorigin`, the domain for addresses without one. Debian also allows the path of a file that holds it.
-    private(set) lazy var origin: String = {
-        let value = main["myorigin"]
+    private(set) lazy var originDomain: String = {
+        let value = mainParameters["myorigin"]
         guard value.hasPrefix(bytes: "/") else { return value.lowercased() }
         do throws(ImportFailure) {
             let text = String(decoding: try postfix.read(value), as: UTF8.self)
-            if let name = text.words.first { return name.lowercased() }
+            if let name = text.postfixListItems.first { return name.lowercased() }
         } catch {
             addDifference("myorigin", "\(error.text); myhostname is used instead")
         }
-        return main["myhostname"].lowercased()
+        return mainParameters["myhostname"].lowercased()
     }()
 
     /// The domains for which Postfix delivers to local mailboxes.
@@ -83,7 +84,7 @@ final class Converter {
 
     /// Reads the domains of a parameter that lists names, files and tables. Stops at the first exclusion (`!`).
     private func domains(in parameter: String) -> [String] {
-        let items = main[parameter].words.flatMap { word -> [String] in
+        let items = mainParameters[parameter].postfixListItems.flatMap { word -> [String] in
             do throws(ImportFailure) {
                 if word.hasPrefix(bytes: "/") { return try words(inFile: word) }
             } catch {
@@ -101,14 +102,14 @@ final class Converter {
     }
 
     func words(inFile path: String) throws(ImportFailure) -> [String] {
-        try text(ofFile: path).lines.flatMap { $0.words.prefix { !$0.hasPrefix("#") } }
+        try text(ofFile: path).lines.flatMap { $0.postfixListItems.prefix { !$0.hasPrefix("#") } }
     }
 
     func matchesSubdomains(_ feature: String) -> Bool {
-        main["parent_domain_matches_subdomains"].words.contains(feature)
+        mainParameters["parent_domain_matches_subdomains"].postfixListItems.contains(feature)
     }
 
-    func delivery() -> [Setting] {
+    func deliverySettings() -> [Setting] {
         var members: [Setting] = []
         let times = [
             ("maximal_queue_lifetime", "lifetime", 86400), ("bounce_queue_lifetime", "nullSenderLifetime", 86400),
@@ -120,14 +121,14 @@ final class Converter {
             let (size, suffix) = [(86400, "d"), (3600, "h"), (60, "m")].first { limited % $0.0 == 0 } ?? (1, "s")
             members.append(.init(key, "\(limited / size)\(suffix)"))
         }
-        if main.isOn("soft_bounce") { members.append(.init("softBounce", .flag(true))) }
+        if mainParameters.isOn("soft_bounce") { members.append(.init("softBounce", .flag(true))) }
         return members
     }
 
     // MARK: Numbers
 
     func number(_ name: String, of parameters: Parameters? = nil) -> Int? {
-        let text = (parameters ?? main)[name]
+        let text = (parameters ?? mainParameters)[name]
         if Int(text) == nil, !text.isEmpty {
             addDifference("\(name) = \(text)", "not converted: expected a whole number")
         }
@@ -138,7 +139,7 @@ final class Converter {
     ///
     /// - Parameter unit: The unit of a value that has none, in seconds.
     func seconds(_ name: String, unit: Int) -> Int? {
-        let text = main[name]
+        let text = mainParameters[name]
         let size = text.last.flatMap { ["s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604_800][$0] }
         if let count = UInt32(text.dropLast(size == nil ? 0 : 1)) { return Int(count) * (size ?? unit) }
         if !text.isEmpty { addDifference("\(name) = \(text)", "not converted: expected a time such as 5d") }
@@ -155,13 +156,15 @@ final class Converter {
 
     /// Adds a note for every non-default setting that the conversion never read. Returns those that need no Baton equivalent.
     func listRemainingSettings() -> [String] {
-        var remaining = explicit.filter { !used.names.contains($0.name) && defaults[$0.name] != $0.value }
-            .map { (label: $0.name, name: $0.name, value: $0.value) }
+        var remaining = explicitSettings.filter {
+            !parameterUsage.names.contains($0.name) && defaults[$0.name] != $0.value
+        }
+        .map { (label: $0.name, name: $0.name, value: $0.value) }
         for service in services {
             remaining += service.overrides.map { ("\(service.name)/\(service.type)/\($0.name)", $0.name, $0.value) }
-                .filter { !used.names.contains($0.0) }
+                .filter { !parameterUsage.names.contains($0.0) }
         }
-        let values = (explicit + services.flatMap(\.overrides)).map(\.value)
+        let values = (explicitSettings + services.flatMap(\.overrides)).map(\.value)
         var ignored: [String] = []
         for (label, name, value) in remaining where name != "config_directory" {
             let isMacro =
@@ -171,7 +174,7 @@ final class Converter {
                 ignored.append(label)
             } else {
                 let shown = name.contains(bytes: "password") ? label : "\(label) = \(value)"
-                let isOverridden = used.names.contains { $0 != label && $0.hasSuffix("/" + name) }
+                let isOverridden = parameterUsage.names.contains { $0 != label && $0.hasSuffix("/" + name) }
                 let advice = isOverridden ? "master.cf overrides it" : KnownParameters.advice[name]
                 addDifference(shown, "not converted" + (advice.map { "; \($0)" } ?? ""))
             }

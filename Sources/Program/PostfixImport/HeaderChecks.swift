@@ -6,7 +6,9 @@ internal import SMTP
 /// Turns header_checks(5) into `rewrite` rules. Each has `continue`, so that later rules apply too.
 struct HeaderChecks {
     /// Fields that each message has once. A PREPEND on one of them is the Postfix idiom for adding a field to all mail.
-    private static let usualFields = ["from", "to", "subject", "date", "message-id", "content-type", "mime-version"]
+    private static let singleOccurrenceFields = [
+        "from", "to", "subject", "date", "message-id", "content-type", "mime-version",
+    ]
 
     private let converter: Converter
     private(set) var rules: [JSON] = []
@@ -21,16 +23,18 @@ struct HeaderChecks {
                 if !entry.isPattern || !["IGNORE", "STRIP", "PREPEND", "REPLACE"].contains(entry.action) {
                     converter.addDifference(
                         entry.origin, "not converted: only patterns with IGNORE, STRIP, PREPEND or REPLACE are")
-                } else if entries[..<index].contains(where: entry.competes) {
+                } else if entries[..<index].contains(where: entry.overlaps) {
                     converter.addDifference(entry.origin, "not converted: an earlier line matches the same fields")
-                } else if entry.removes, !entry.field.value.isEmpty, Configuration.Rewrite.canRemove(entry.field.name) {
+                } else if entry.removesHeader, !entry.field.value.isEmpty,
+                    Configuration.Rewrite.canRemove(entry.field.name)
+                {
                     removed.append(entry.key.removing(suffix: ":*") ?? entry.key)
                     if entry.field.name.contains(bytes: "received"), Glob(entry.field.name).matches("received".utf8) {
                         hidesClient = true
                         converter.addDifference(
                             entry.origin, "Baton keeps its own Received field, without the client (smtp.hideClient)")
                     }
-                } else if let change = change(entry) {
+                } else if let change = rewriteSettings(entry) {
                     changes.append(change)
                 } else {
                     converter.addDifference(
@@ -43,7 +47,7 @@ struct HeaderChecks {
         }
     }
 
-    private func change(_ entry: LookupTable.Entry) -> [Setting]? {
+    private func rewriteSettings(_ entry: LookupTable.Entry) -> [Setting]? {
         guard let text = String(entry.value.dropFirst(entry.action.count)).split(atFirst: ":") else { return nil }
         let (name, value, match) = (text.before.trimmed, text.after.trimmed, entry.field)
         let addresses = MailboxList.addresses(in: value.utf8)
@@ -56,7 +60,7 @@ struct HeaderChecks {
             change = .init("add", .object([.init(name, value)]))
         default: return nil
         }
-        if match.value == "*", Self.usualFields.contains(match.name) {
+        if match.value == "*", Self.singleOccurrenceFields.contains(match.name) {
             if match.name != "from" {
                 converter.addDifference(entry.origin, "now also applies to mail without a \(match.name) field")
             }
@@ -72,7 +76,7 @@ struct HeaderChecks {
 }
 
 extension LookupTable.Entry {
-    fileprivate var removes: Bool { action == "IGNORE" || action == "STRIP" }
+    fileprivate var removesHeader: Bool { action == "IGNORE" || action == "STRIP" }
 
     /// The patterns for a field's name and value. `/Subject:/` counts as `/^Subject:/`.
     fileprivate var field: (name: String, value: String) {
@@ -80,11 +84,11 @@ extension LookupTable.Entry {
     }
 
     /// Whether both entries can match the same field. Postfix applies only the first that matches, but Baton would apply both.
-    fileprivate func competes(with other: Self) -> Bool {
+    fileprivate func overlaps(with other: Self) -> Bool {
         func overlap(_ first: String, _ second: String) -> Bool {
             Glob(first).matches(second.utf8) || Glob(second).matches(first.utf8)
         }
-        return !(removes && other.removes) && overlap(field.name, other.field.name)
+        return !(removesHeader && other.removesHeader) && overlap(field.name, other.field.name)
             && overlap(field.value, other.field.value)
     }
 }

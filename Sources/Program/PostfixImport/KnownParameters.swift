@@ -3,14 +3,14 @@ internal import Routing
 /// Explanations for the Postfix settings that are not converted.
 enum KnownParameters {
     /// Settings for paths, caches, logging and appearance. None changes which mail is accepted or where it goes.
-    private static let internals = [
+    private static let ignorablePatterns = [
         "*_directory", "*_path", "mail_owner", "setgid_group", "compatibility_level", "alias_database", "biff",
         "debug*", "maillog_*", "syslog_*", "*_loglevel", "*_session_cache_*", "tls_random_source", "smtpd_banner",
         "mail_name", "enable_long_queue_ids", "smtpd_tls_received_header", "smtp_tls_note_starttls_offer",
         "mailbox_size_limit", "mydomain", "smtpd_tls_dh*_param_file", "milter_macro_daemon_name",
     ].map(Glob.init)
 
-    static func needsNoCounterpart(_ name: String) -> Bool { internals.contains { $0.matches(name.utf8) } }
+    static func needsNoCounterpart(_ name: String) -> Bool { ignorablePatterns.contains { $0.matches(name.utf8) } }
 
     static let advice = [
         "smtpd_milters": "Baton has no milters, but converts OpenDKIM's keys if opendkim.conf is beside the directory",

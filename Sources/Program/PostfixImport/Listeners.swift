@@ -13,7 +13,7 @@ extension Converter {
         var hasLogins: Bool
     }
 
-    func server(relayFrom: [AddressRange]?, balancer: String?) throws(ImportFailure) -> [Setting] {
+    func smtpSettings(relayFrom: [AddressRange]?, balancer: String?) throws(ImportFailure) -> [Setting] {
         var candidates: [Listener] = []
         for service in services where service.type == "inet" {
             if let listener = try listener(service, balancer: balancer) { candidates.append(listener) }
@@ -45,11 +45,11 @@ extension Converter {
             listeners.append(.object([.init("address", "127.0.0.1:2525")]))
         }
         var members: [Setting] = [
-            .init("hostname", main["myhostname"]), .init("listeners", .list(listeners.unique)),
+            .init("hostname", mainParameters["myhostname"]), .init("listeners", .list(listeners.unique)),
             .init("relayFrom", isClosed && relayFrom == nil ? [] : trusted.networks),
         ]
-        if main.isOn("append_at_myorigin") { members.append(.init("domain", origin)) }
-        if main.isOn("append_dot_mydomain") {
+        if mainParameters.isOn("append_at_myorigin") { members.append(.init("domain", originDomain)) }
+        if mainParameters.isOn("append_dot_mydomain") {
             addDifference("append_dot_mydomain = yes", "not converted: domains without a dot stay as they are")
         }
         if files["smtp.key"] != nil {
@@ -74,16 +74,16 @@ extension Converter {
         let domains = relayDomains.flatMap { patterns(ofDomain: $0, feature: "relay_domains") }.map(\.domainPart)
         let isPossible =
             allowedRecipients == nil && !domains.isEmpty
-            && listeners.allSatisfy { $0.clients.isEmpty && (!$0.hasLogins || $0.access.limitsLogins) }
-        for (index, listener) in listeners.enumerated() where !listener.access.limitedClients.isEmpty {
+            && listeners.allSatisfy { $0.clients.isEmpty && (!$0.hasLogins || $0.access.limitsLoginsToRelayDomains) }
+        for (index, listener) in listeners.enumerated() where !listener.access.relayDomainOnlyClients.isEmpty {
             if isPossible {
-                (listeners[index].clients, allowedRecipients) = (listener.access.limitedClients, domains)
+                (listeners[index].clients, allowedRecipients) = (listener.access.relayDomainOnlyClients, domains)
                 addDifference(
                     "relay_domains", "recipients.allow also applies to alias targets, bounces and local programs")
             } else {
                 addDifference(
                     listener.name,
-                    "\(listener.access.limitedClients.summary) may no longer send to relay_domains here, because "
+                    "\(listener.access.relayDomainOnlyClients.summary) may no longer send to relay_domains here, because "
                         + "recipients.allow needs one list of domains for all clients")
             }
         }
@@ -96,7 +96,7 @@ extension Converter {
         let own = listener.clients.intersection(reach)
         let (gained, lost) = (trusted.intersection(reach).subtracting(own), own.subtracting(trusted))
         // `--relay-from` overrides restrictions that could not be evaluated, but does not open a login-only service.
-        let isForLogins = listener.hasLogins && own.isEmpty && !(isChosen && listener.access.isUncertain)
+        let isForLogins = listener.hasLogins && own.isEmpty && !(isChosen && listener.access.mayOmitClients)
         let needsLogin = isForLogins || !gained.isEmpty && !isChosen
         if needsLogin, !listener.hasLogins {
             addDifference(listener.name, "not converted: smtp.relayFrom would let \(gained.summary) relay through it")
@@ -137,7 +137,7 @@ extension Converter {
         }
         let (host, portName) = service.name.split(atLast: ":") ?? ("", service.name)
         guard let port = Service.port(portName) else { return skip("its port is not known; write it as a number") }
-        let hosts = addresses(host.isEmpty ? main["inet_interfaces"].words : [host], of: name)
+        let hosts = addresses(host.isEmpty ? mainParameters["inet_interfaces"].postfixListItems : [host], of: name)
         guard !hosts.isEmpty else { return nil }
         guard var settings = tls(parameters, of: name) else {
             return skip("it requires TLS, which could not be set up")
@@ -160,12 +160,14 @@ extension Converter {
 
     private func isDisabled(_ service: Service) -> Bool {
         let names = ["inet", "\(service.name)/inet", "\(service.name).inet", "*/inet", "\(service.name)/*", "*/*"]
-        let match = main["master_service_disable"].words.first { names.contains($0.removing(prefix: "!") ?? $0) }
+        let match = mainParameters["master_service_disable"].postfixListItems.first {
+            names.contains($0.removing(prefix: "!") ?? $0)
+        }
         return match?.hasPrefix(bytes: "!") == false
     }
 
     private func addresses(_ interfaces: [String], of service: String) -> [String] {
-        let protocols = main["inet_protocols"].lowercased().words
+        let protocols = mainParameters["inet_protocols"].lowercased().postfixListItems
         return interfaces.flatMap { interface -> [String] in
             if interface == "all" { return ["0.0.0.0", "::"] }
             if interface == "loopback-only" || interface == "localhost" { return ["127.0.0.1", "::1"] }
@@ -201,7 +203,7 @@ extension Converter {
     /// Copies the certificate and key of `smtp` or `smtpd` to NAME.pem and NAME.key. Postfix reads them as root; Baton cannot.
     func copyCertificate(of side: String, _ parameters: Parameters, to name: String) -> Bool {
         var (certificate, key) = (parameters["\(side)_tls_cert_file"], parameters["\(side)_tls_key_file"])
-        let chain = parameters["\(side)_tls_chain_files"].words
+        let chain = parameters["\(side)_tls_chain_files"].postfixListItems
         if let first = chain.first {
             // The key comes first, followed by its certificates in the same file or the next.
             (key, certificate) = (first, chain.count == 2 ? chain[1] : first)

@@ -102,7 +102,7 @@ package struct LookupTable {
     }
 
     fileprivate init(inline items: String, name: String) {
-        for (key, value) in items.withoutBraces.words.compactMap({ $0.withoutBraces.split(atFirst: "=") }) {
+        for (key, value) in items.withoutBraces.postfixListItems.compactMap({ $0.withoutBraces.split(atFirst: "=") }) {
             entries.append(
                 Entry(key: key.trimmed.lowercased(), value: value.trimmed, origin: "\(name), key \(key.trimmed)"))
         }
@@ -120,7 +120,7 @@ extension Converter {
 
     /// The entries of all tables that a parameter lists.
     func table(_ parameter: String, of parameters: Parameters? = nil) -> LookupTable {
-        LookupTable((parameters ?? main)[parameter].words.map { table(named: $0, in: parameter) })
+        LookupTable((parameters ?? mainParameters)[parameter].postfixListItems.map { table(named: $0, in: parameter) })
     }
 
     /// Reads and caches one table, such as `hash:/etc/postfix/transport`, and notes what it cannot convert.

@@ -9,11 +9,11 @@ package struct NetworkSet {
         var isIPv6: Bool
         /// The address, aligned to the most significant bit.
         var bits: UInt128
-        var length: Int
+        var prefixLength: Int
         /// The network's position in insertion order. The parts of a split network keep its rank, and are listed by address.
-        var rank = 0
+        var insertionOrder = 0
 
-        var position: (Int, UInt128) { (rank, bits) }
+        var sortKey: (Int, UInt128) { (insertionOrder, bits) }
     }
 
     /// The root branches by address family, and each further level by one address bit.
@@ -27,7 +27,7 @@ package struct NetworkSet {
         /// Inserts the block, replacing any networks inside it. Changes nothing if a network already contains it.
         func inserting(_ block: Block, depth: Int = -1) -> Trie {
             if case .leaf = self { return self }
-            if depth == block.length { return .leaf(block) }
+            if depth == block.prefixLength { return .leaf(block) }
             let (low, high) = halves
             let isHigh = depth < 0 ? block.isIPv6 : block.bits >> (127 - depth) & 1 == 1
             return isHigh
@@ -73,8 +73,8 @@ package struct NetworkSet {
             case .branch(let low, let high): return (low, high)
             case .leaf(let block):
                 var (low, high) = (block, block)
-                (low.length, high.length) = (block.length + 1, block.length + 1)
-                high.bits |= 1 << (127 - block.length)
+                (low.prefixLength, high.prefixLength) = (block.prefixLength + 1, block.prefixLength + 1)
+                high.bits |= 1 << (127 - block.prefixLength)
                 return (.leaf(low), .leaf(high))
             }
         }
@@ -89,7 +89,7 @@ package struct NetworkSet {
     package init(_ ranges: [AddressRange] = []) {
         for range in ranges {
             var block = Self.block(range)
-            block.bits &= ~(UInt128.max >> block.length)
+            block.bits &= ~(UInt128.max >> block.prefixLength)
             insert(block)
         }
     }
@@ -104,21 +104,21 @@ package struct NetworkSet {
 
     private mutating func insert(_ block: Block) {
         var block = block
-        block.rank = nextRank
+        block.insertionOrder = nextRank
         (trie, nextRank) = (trie.inserting(block), nextRank + 1)
     }
 
     private var blocks: [Block] {
         var blocks: [Block] = []
         trie.forEach { blocks.append($0) }
-        return blocks.sorted { $0.position < $1.position }
+        return blocks.sorted { $0.sortKey < $1.sortKey }
     }
 
     private static func block(_ range: AddressRange) -> Block {
         switch range.base {
-        case .v4(let bits): Block(isIPv6: false, bits: UInt128(bits) << 96, length: range.prefixLength)
+        case .v4(let bits): Block(isIPv6: false, bits: UInt128(bits) << 96, prefixLength: range.prefixLength)
         case .v6(let high, let low, _):
-            Block(isIPv6: true, bits: UInt128(high) << 64 | UInt128(low), length: range.prefixLength)
+            Block(isIPv6: true, bits: UInt128(high) << 64 | UInt128(low), prefixLength: range.prefixLength)
         }
     }
 
@@ -130,7 +130,7 @@ package struct NetworkSet {
                 block.isIPv6
                 ? .v6(high: UInt64(block.bits >> 64), low: UInt64(truncatingIfNeeded: block.bits))
                 : .v4(UInt32(block.bits >> 96))
-            return block.length == (block.isIPv6 ? 128 : 32) ? "\(base)" : "\(base)/\(block.length)"
+            return block.prefixLength == (block.isIPv6 ? 128 : 32) ? "\(base)" : "\(base)/\(block.prefixLength)"
         }
     }
 
@@ -150,7 +150,7 @@ package struct NetworkSet {
         var overlaps: [(own: Block, common: Block)] = []
         trie.forEachOverlap(with: other.trie) { overlaps.append(($0, $1)) }
         overlaps.sort { a, b in
-            a.own.position == b.own.position ? a.common.position < b.common.position : a.own.position < b.own.position
+            a.own.sortKey == b.own.sortKey ? a.common.sortKey < b.common.sortKey : a.own.sortKey < b.own.sortKey
         }
         return overlaps.reduce(into: NetworkSet()) { $0.insert($1.common) }
     }

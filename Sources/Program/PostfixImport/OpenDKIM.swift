@@ -17,8 +17,10 @@ struct OpenDKIM {
         self.converter = converter
         let overrides = converter.services.flatMap(\.overrides).filter { $0.name == "smtpd_milters" }.map(\.value)
         let names = ["smtpd_milters", "non_smtpd_milters"]
-        guard (overrides + names.map(converter.main.peek)).contains(where: { !$0.isEmpty }) else { return nil }
-        let directory = converter.main.peek("config_directory")
+        guard (overrides + names.map(converter.mainParameters.peek)).contains(where: { !$0.isEmpty }) else {
+            return nil
+        }
+        let directory = converter.mainParameters.peek("config_directory")
         let parent = directory.split(atLast: "/")?.before ?? ""
         let paths = [directory, parent, parent + "/opendkim"].map { $0 + "/opendkim.conf" }
         guard let path = paths.first(where: { (try? converter.postfix.read($0)) != nil }) else { return nil }
@@ -26,8 +28,9 @@ struct OpenDKIM {
         guard settings["mode"]?.contains("s") != false else { return nil }
         // Identify the milter by its socket's port or file name. The directory may differ, because Postfix may run in a chroot.
         let socket = settings["socket"]?.localPart.split(whereSeparator: ":/".contains).last ?? "opendkim.sock"
-        for name in names where converter.main.peek(name).words.allSatisfy({ $0.hasSuffix(socket) }) {
-            converter.main.markConverted(name, "milter_default_action", "milter_protocol")
+        for name in names
+        where converter.mainParameters.peek(name).postfixListItems.allSatisfy({ $0.hasSuffix(socket) }) {
+            converter.mainParameters.markConverted(name, "milter_default_action", "milter_protocol")
         }
         converter.addDifference(
             path, "only keys are converted; Baton signs for all clients that may relay, and verifies nothing")
@@ -47,7 +50,7 @@ struct OpenDKIM {
         let (type, source) = reference.split(atFirst: ":") ?? (reference.hasPrefix("/") ? "file" : "csl", reference)
         do throws(ImportFailure) {
             if type == "csl" {
-                return source.words.map { $0.split(atFirst: "=") ?? ($0, "") }.map { ($0.lowercased(), $1) }
+                return source.postfixListItems.map { $0.split(atFirst: "=") ?? ($0, "") }.map { ($0.lowercased(), $1) }
             }
             guard type == "file" || type == "refile" else { throw ImportFailure("Baton cannot read \(type) data sets") }
             return try converter.text(ofFile: source).lines.compactMap { line in

@@ -5,21 +5,21 @@ struct Parameters {
     final class Usage { var names: Set<String> = [] }
 
     private let values: [String: String]
-    private let used: Usage
+    private let usage: Usage
     private let service: Service?
 
-    init(_ output: String, used: Usage, service: Service? = nil) {
+    init(_ output: String, usage: Usage, service: Service? = nil) {
         values = Dictionary(Self.assignments(output)) { $1 }
-        self.used = used
+        self.usage = usage
         self.service = service
     }
 
     /// Returns a setting and marks it as converted. Empty for a name that this version of Postfix lacks.
     subscript(name: String) -> String {
         if let service, service.overrides.contains(where: { $0.name == name }) {
-            used.names.insert("\(service.name)/\(service.type)/\(name)")
+            usage.names.insert("\(service.name)/\(service.type)/\(name)")
         } else {
-            used.names.insert(name)
+            usage.names.insert(name)
         }
         return peek(name)
     }

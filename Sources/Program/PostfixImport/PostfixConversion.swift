@@ -3,14 +3,14 @@ package import Primitives
 /// A Postfix relay's settings as a Baton configuration, and a list of everything that will behave differently.
 package struct PostfixConversion {
     /// Sections of the configuration file, without `node` and `cluster`.
-    package private(set) var lines: [String] = []
-    /// The content of the password, certificate, key and alias files that `lines` refers to, by file name.
+    package private(set) var configurationLines: [String] = []
+    /// The content of the password, certificate, key and alias files that `configurationLines` refers to, by file name.
     package let files: [String: [UInt8]]
     /// What will behave differently. Each note starts with the setting or table entry that it concerns, and none
     /// contains a password.
     package let differences: [String]
     /// Settings of Postfix's own installation and tuning, which need no counterpart.
-    package let ignored: [String]
+    package let ignoredSettings: [String]
 
     /// - Parameters:
     ///   - relayFrom: Replaces the networks that Postfix trusts.
@@ -19,7 +19,7 @@ package struct PostfixConversion {
         _ postfix: any PostfixInstallation, relayFrom: [AddressRange]? = nil, balancer: String? = nil
     ) throws(ImportFailure) {
         let converter = try Converter(postfix)
-        var server = try converter.server(relayFrom: relayFrom, balancer: balancer)
+        var server = try converter.smtpSettings(relayFrom: relayFrom, balancer: balancer)
         let transports = Transports(converter)
         let senders = SenderRewriting(converter)
         let (upstreams, routes) = try transports.convert(renamedSenders: senders.renamedOnDelivery)
@@ -29,13 +29,13 @@ package struct PostfixConversion {
             .init("smtp", .object(server)), .init("upstreams", .list(upstreams)), .init("routes", .list(routes)),
             .init("rewrite", .list(headers.rules + senders.rules)),
             .init("dkim", .list(OpenDKIM(converter)?.keys() ?? [])),
-            .init("recipients", .object(RecipientRewriting(converter, transports).section())),
-            .init("delivery", .object(converter.delivery())),
+            .init("recipients", .object(RecipientRewriting(converter, transports).recipientSettings())),
+            .init("delivery", .object(converter.deliverySettings())),
         ]
         for section in sections where !section.value.isEmpty || section.key == "upstreams" {
-            lines += section.lines(indent: "  ")
+            configurationLines += section.lines(indent: "  ")
         }
-        ignored = converter.listRemainingSettings()
+        ignoredSettings = converter.listRemainingSettings()
         (files, differences) = (converter.files, converter.differences)
     }
 }

@@ -7,23 +7,23 @@ internal import SMTP
 struct RecipientRewriting {
     private let converter: Converter
     private let transports: Transports
-    private let canonical: [AddressMap]
-    private let virtual: AddressMap
-    private let generic: AddressMap
+    private let canonicalMaps: [AddressMap]
+    private let virtualAliasMap: AddressMap
+    private let genericMap: AddressMap
     /// The targets of `alias_maps`, by local part.
     private var localAliases: [String: [String]] = [:]
 
     init(_ converter: Converter, _ transports: Transports) {
         (self.converter, self.transports) = (converter, transports)
-        canonical = converter.canonicalMaps(for: "envelope_recipient", isNarrowed: true)
-        virtual = converter.addressMap("virtual_alias_maps")
-        generic = converter.addressMap("smtp_generic_maps")
-        converter.main.markConverted("virtual_maps")
+        canonicalMaps = converter.canonicalMaps(for: "envelope_recipient", isNarrowed: true)
+        virtualAliasMap = converter.addressMap("virtual_alias_maps")
+        genericMap = converter.addressMap("smtp_generic_maps")
+        converter.mainParameters.markConverted("virtual_maps")
         readLocalAliases()
     }
 
     private mutating func readLocalAliases() {
-        let (references, domains) = (converter.main["alias_maps"].words, converter.localDomains)
+        let (references, domains) = (converter.mainParameters["alias_maps"].postfixListItems, converter.localDomains)
         guard !domains.isEmpty else { return }
         converter.addDifference(
             "mydestination = \(domains.joined(separator: ", "))",
@@ -35,22 +35,24 @@ struct RecipientRewriting {
                 continue
             }
             do {
-                let (targets, problems) = try converter.postfix.aliases(in: path, domain: converter.origin)
+                let (targets, problems) = try converter.postfix.aliases(in: path, domain: converter.originDomain)
                 localAliases.merge(targets) { first, _ in first }
                 for problem in problems { converter.addDifference(name, problem) }
             } catch {
                 converter.addDifference(name, "not converted: \(error.text)")
             }
         }
-        if !localAliases.isEmpty, !domains.contains(converter.origin) {
+        if !localAliases.isEmpty, !domains.contains(converter.originDomain) {
             converter.addDifference(
                 "alias_maps", "a target without a domain is looked up again, although myorigin is not local")
         }
     }
 
-    func section() -> [Setting] {
+    func recipientSettings() -> [Setting] {
         let local = localAliases.keys.sorted().flatMap { name in converter.localDomains.map { "\(name)@\($0)" } }
-        let patterns = AddressMap.patterns(of: canonical + [virtual, generic], and: local).filter { $0 != "<>" }
+        let patterns = AddressMap.patterns(of: canonicalMaps + [virtualAliasMap, genericMap], and: local).filter {
+            $0 != "<>"
+        }
         var policy = RecipientPolicy()
         var aliases = patterns.filter { $0 != "*" }.compactMap(alias)
         if patterns.contains("*") { policy.redirect = catchAll() }
@@ -63,7 +65,8 @@ struct RecipientRewriting {
         policy.allowed = allowed.map(Glob.init)
         for alias in aliases { policy.aliases[address(alias.name)] = alias.targets.map(address) }
         aliases.removeAll { alias in
-            let isLoop = (try? policy.aliases.expand(address(alias.name).completed(by: address("*".sample)))) == nil
+            let isLoop =
+                (try? policy.aliases.expand(address(alias.name).completed(by: address("*".sampleAddress)))) == nil
             if isLoop {
                 converter.addDifference(
                     "the recipient \(alias.name)", "not converted: as an alias it would loop, or be too large")
@@ -81,7 +84,7 @@ struct RecipientRewriting {
         } else if !aliases.isEmpty {
             members.append(.init("aliases", .object(aliases.map { .init($0.name, $0.targets) })))
         }
-        members += delimiter(hasAliases: !aliases.isEmpty) + archive(policy)
+        members += delimiterSettings(hasAliases: !aliases.isEmpty) + archiveSettings(policy)
         if !allowed.isEmpty { members.append(.init("allow", allowed)) }
         if let redirect = policy.redirect { members.append(.init("redirect", redirect.description)) }
         return members
@@ -91,7 +94,7 @@ struct RecipientRewriting {
 
     private func alias(for pattern: String) -> (name: String, targets: [String])? {
         let name = pattern.hasPrefix(bytes: "*@") ? String(pattern.dropFirst()) : pattern
-        guard let results = deliveries(of: pattern.sample) else {
+        guard let results = finalRecipients(of: pattern.sampleAddress) else {
             converter.addDifference(
                 "the recipient \(pattern)", "not converted: its aliases form a loop, or are too large")
             return nil
@@ -107,7 +110,7 @@ struct RecipientRewriting {
     }
 
     private func catchAll() -> Address? {
-        let results = deliveries(of: "*".sample) ?? []
+        let results = finalRecipients(of: "*".sampleAddress) ?? []
         guard let first = results.first?.asTarget(of: "*"), !first.hasPrefix(bytes: "@") else {
             converter.addDifference(
                 "the recipient *", "not converted: mail now goes to the recipients that clients name")
@@ -122,24 +125,25 @@ struct RecipientRewriting {
     /// Adds a note wherever Baton's single, recursive alias table gives a different result from Postfix's chain of maps.
     private func verify(_ policy: RecipientPolicy, _ patterns: [String]) {
         for pattern in patterns.unique {
-            guard let expected = deliveries(of: pattern.sample),
-                let actual = try? policy.destinations(of: address(pattern.sample)),
+            guard let expected = finalRecipients(of: pattern.sampleAddress),
+                let actual = try? policy.destinations(of: address(pattern.sampleAddress)),
                 Set(actual.map(\.lookupKey)) != Set(expected.map { address($0).lookupKey })
             else { continue }
             let (was, now) = (expected.joined(separator: ", "), actual.map(\.description).joined(separator: ", "))
             converter.addDifference(
-                "the recipient \(pattern)", "goes to \(now) instead of \(was)".replacing(bytes: .anything, with: "*"))
+                "the recipient \(pattern)",
+                "goes to \(now) instead of \(was)".replacing(bytes: .wildcardPlaceholder, with: "*"))
         }
     }
 
-    private func delimiter(hasAliases: Bool) -> [Setting] {
-        let delimiter = converter.main["recipient_delimiter"]
+    private func delimiterSettings(hasAliases: Bool) -> [Setting] {
+        let delimiter = converter.mainParameters["recipient_delimiter"]
         guard hasAliases, !delimiter.isEmpty else { return [] }
         guard delimiter.allSatisfy("+-=_.#~".contains) else {
             converter.addDifference("recipient_delimiter = \(delimiter)", "not converted")
             return []
         }
-        if !localAliases.isEmpty || !generic.rules.isEmpty {
+        if !localAliases.isEmpty || !genericMap.rules.isEmpty {
             converter.addDifference(
                 "recipient_delimiter = \(delimiter)",
                 "every alias passes an address extension on to its targets; in Postfix, only virtual aliases do")
@@ -147,10 +151,11 @@ struct RecipientRewriting {
         return [.init("delimiter", delimiter)]
     }
 
-    private func archive(_ policy: RecipientPolicy) -> [Setting] {
-        let value = converter.main["always_bcc"]
+    private func archiveSettings(_ policy: RecipientPolicy) -> [Setting] {
+        let value = converter.mainParameters["always_bcc"]
         guard !value.isEmpty else { return [] }
-        let addresses = deliveries(of: value.contains(bytes: "@") ? value : "\(value)@\(converter.origin)") ?? []
+        let addresses =
+            finalRecipients(of: value.contains(bytes: "@") ? value : "\(value)@\(converter.originDomain)") ?? []
         guard (1...10).contains(addresses.count),
             addresses.allSatisfy({ Address(addressOrDomain: $0).map(policy.permits) == true })
         else {
@@ -164,7 +169,7 @@ struct RecipientRewriting {
     // MARK: What Postfix does
 
     /// The addresses to which Postfix finally sends this recipient's mail; nil if it fails to expand the address.
-    private func deliveries(of recipient: String) -> [String]? {
+    private func finalRecipients(of recipient: String) -> [String]? {
         var (found, steps) = ([String](), 0)
         var delivered: Set<String> = []
         func expand(_ address: String, path: [String]) -> Bool {
@@ -175,23 +180,28 @@ struct RecipientRewriting {
             else {
                 return false
             }
-            var targets = virtual.rule(for: address).map { converter.results(of: $0, for: address) } ?? [address]
+            var targets =
+                virtualAliasMap.rule(for: address).map { converter.rewrittenAddresses(of: $0, for: address) } ?? [
+                    address
+                ]
             if let own = targets.first(where: { $0.lowercased() == key }) {
                 delivered.insert(key)
                 let isLocal = converter.localDomains.contains(key.domainPart)
                 let forwards = (isLocal ? localAliases[key.localPart] : nil) ?? [own]
-                if forwards.contains(where: { $0.lowercased() == key }) { found.append(isLocal ? own : sent(own)) }
-                targets += forwards.filter { $0.lowercased() != key }.map { converter.canonical($0, by: canonical) }
+                if forwards.contains(where: { $0.lowercased() == key }) {
+                    found.append(isLocal ? own : applyGenericMap(own))
+                }
+                targets += forwards.filter { $0.lowercased() != key }.map { converter.canonical($0, by: canonicalMaps) }
             }
             return targets.allSatisfy { expand($0, path: path + [key]) }
         }
-        return expand(converter.canonical(recipient, by: canonical), path: []) ? found.unique : nil
+        return expand(converter.canonical(recipient, by: canonicalMaps), path: []) ? found.unique : nil
     }
 
-    private func sent(_ recipient: String) -> String {
-        let result = converter.rewrite(recipient, by: generic)
-        if result != recipient, !transports.routesAlike(recipient, result) {
-            let name = recipient.replacing(bytes: .anything, with: "*")
+    private func applyGenericMap(_ recipient: String) -> String {
+        let result = converter.rewrite(recipient, by: genericMap)
+        if result != recipient, !transports.haveSameNextHop(recipient, result) {
+            let name = recipient.replacing(bytes: .wildcardPlaceholder, with: "*")
             converter.addDifference(
                 "smtp_generic_maps, recipient \(name)", "Baton routes by the new address, to another upstream")
         }

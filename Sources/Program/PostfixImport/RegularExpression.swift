@@ -24,7 +24,7 @@ package enum RegularExpression {
         while true {
             let start = rest.first == "^" ? "" : "*"
             if start.isEmpty { rest.removeFirst() }
-            guard let found = sequence(&rest, depth: 0) else { return nil }
+            guard let found = parseSequence(&rest, depth: 0) else { return nil }
             let end = rest.first == "$" ? "" : "*"
             if end.isEmpty { rest.removeFirst() }
             let isFirst = result.isEmpty
@@ -40,12 +40,12 @@ package enum RegularExpression {
     }
 
     /// Reads up to `|`, `)`, a `$` outside groups, or the end.
-    private static func sequence(_ rest: inout ArraySlice<Unicode.Scalar>, depth: Int) -> [Alternative]? {
+    private static func parseSequence(_ rest: inout ArraySlice<Unicode.Scalar>, depth: Int) -> [Alternative]? {
         var result = [Alternative(pattern: "")]
         while let first = rest.first, first != "|", first != ")", first != "$" || depth > 0 {
             guard
                 let choices = first == "("
-                    ? group(&rest, depth: depth + 1) : atom(&rest).map({ [Alternative(pattern: $0)] }),
+                    ? parseGroup(&rest, depth: depth + 1) : parseAtom(&rest).map({ [Alternative(pattern: $0)] }),
                 result.count * choices.count <= maximumAlternatives
             else { return nil }
             result = result.flatMap { head in
@@ -57,10 +57,10 @@ package enum RegularExpression {
         return result
     }
 
-    private static func group(_ rest: inout ArraySlice<Unicode.Scalar>, depth: Int) -> [Alternative]? {
+    private static func parseGroup(_ rest: inout ArraySlice<Unicode.Scalar>, depth: Int) -> [Alternative]? {
         var patterns: [String] = []
         while let opener = rest.popFirst(), opener != ")" {
-            guard depth <= 8, let choices = sequence(&rest, depth: depth), !rest.isEmpty else { return nil }
+            guard depth <= 8, let choices = parseSequence(&rest, depth: depth), !rest.isEmpty else { return nil }
             patterns += choices.map(\.pattern)
         }
         if rest.first == "?" {
@@ -70,7 +70,7 @@ package enum RegularExpression {
         return patterns.map { Alternative(pattern: $0, firstGroup: $0) }
     }
 
-    private static func atom(_ rest: inout ArraySlice<Unicode.Scalar>) -> String? {
+    private static func parseAtom(_ rest: inout ArraySlice<Unicode.Scalar>) -> String? {
         if let wildcard = wildcards.first(where: { rest.starts(with: $0.unicodeScalars) }) {
             rest.removeFirst(wildcard.unicodeScalars.count)
             return "*"

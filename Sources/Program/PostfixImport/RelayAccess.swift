@@ -8,16 +8,16 @@ internal import Routing
 /// client, all clients that no earlier rule has permitted are omitted.
 struct RelayAccess {
     private static let stages = ["client", "helo", "sender", "relay", "recipient", "data", "end_of_data"]
-    private static let rejections: Set = [
+    private static let rejectingRestrictions: Set = [
         "reject", "defer", "defer_if_permit", "reject_unauth_destination", "defer_unauth_destination",
     ]
     /// Restrictions that check the syntax of a command, an address or a login, and do not depend on which client connects.
-    private static let formalChecks = [
+    private static let syntaxRestrictions = [
         "reject_non_fqdn_*", "reject_invalid_*", "reject_unknown_sender_domain", "reject_unknown_recipient_domain",
         "reject_unlisted_*", "reject_unauth_pipelining", "reject_multi_recipient_bounce",
         "reject_authenticated_sender_login_mismatch", "defer_if_reject", "sleep",
     ].map(Glob.init)
-    private static let withArgument = [
+    private static let restrictionsWithArgument = [
         "check_*_access", "check_policy_service", "reject_rbl*", "reject_rhsbl*", "permit_*swl_client", "sleep",
     ].map(Glob.init)
 
@@ -29,12 +29,12 @@ struct RelayAccess {
     private var unconvertedRules: [(subject: String, clients: NetworkSet)] = []
     private(set) var clients = NetworkSet.all
     /// Further clients, which may send only to `relay_domains`.
-    private(set) var limitedClients = NetworkSet()
+    private(set) var relayDomainOnlyClients = NetworkSet()
     private(set) var permitsLogins = false
     /// Whether clients with a login may send only to `relay_domains`.
-    private(set) var limitsLogins = false
+    private(set) var limitsLoginsToRelayDomains = false
     /// Whether Postfix might let some clients relay that are missing from `clients`.
-    private(set) var isUncertain = false
+    private(set) var mayOmitClients = false
 
     init(_ converter: Converter, _ parameters: Parameters) {
         (self.converter, self.parameters) = (converter, parameters)
@@ -44,29 +44,30 @@ struct RelayAccess {
         var possible = NetworkSet.all
         for stage in Self.stages {
             let name = "smtpd_\(stage)_restrictions"
-            let words = parameters[name].words
+            let words = parameters[name].postfixListItems
             let (earlier, passing) = (unconvertedRules.count, evaluate(words, name))
             clients = clients.intersection(passing)
             possible = possible.intersection(unconvertedRules[earlier...].reduce(passing) { $0.union($1.clients) })
             guard stage == "relay" || stage == "recipient" else { continue }
-            if words.contains(where: { Self.rejections.contains($0.lowercased()) }) { isGuarded = true }
+            if words.contains(where: { Self.rejectingRestrictions.contains($0.lowercased()) }) { isGuarded = true }
             if words.contains("permit_sasl_authenticated") { permitsLogins = true }
         }
-        possible = possible.subtracting(limitedClients)
+        possible = possible.subtracting(relayDomainOnlyClients)
         if !isGuarded {
             unconvertedRules.append(
                 ("smtpd_relay_restrictions (without a reject, so that Postfix refuses all mail)", clients))
             clients = NetworkSet()
         }
-        (clients, limitedClients) = (
-            clients.subtracting(limitedClients), listedClients.intersection(clients).intersection(limitedClients)
+        (clients, relayDomainOnlyClients) = (
+            clients.subtracting(relayDomainOnlyClients),
+            listedClients.intersection(clients).intersection(relayDomainOnlyClients)
         )
         if !clients.subtracting(listedClients).isEmpty {
             converter.addDifference(
                 "smtpd_relay_restrictions", "Postfix may relay for clients outside mynetworks; Baton does not")
         }
         clients = listedClients.intersection(clients)
-        isUncertain = !listedClients.intersection(possible).isEmpty && !unconvertedRules.isEmpty
+        mayOmitClients = !listedClients.intersection(possible).isEmpty && !unconvertedRules.isEmpty
         for rule in unconvertedRules {
             let lost = listedClients.intersection(rule.clients)
             let effect = ", so \(lost.summary) may not relay; if they should, name all networks with --relay-from"
@@ -80,7 +81,7 @@ struct RelayAccess {
         var rest = words[...]
         var isWarning = false
         while let word = rest.popFirst()?.lowercased() {
-            let argument = Self.withArgument.contains { $0.matches(word.utf8) } ? rest.popFirst() ?? "" : ""
+            let argument = Self.restrictionsWithArgument.contains { $0.matches(word.utf8) } ? rest.popFirst() ?? "" : ""
             let subject = "\(name) \(word) \(argument)".trimmed
             defer { isWarning = word == "warn_if_reject" }
             let concernsLogins = !words[..<rest.startIndex].contains("permit_sasl_authenticated")
@@ -93,15 +94,18 @@ struct RelayAccess {
                 undecided = undecided.subtracting(ownNetworks)
             case "reject_unauth_destination", "defer_unauth_destination", "permit_auth_destination":
                 let permits = word.hasPrefix(bytes: "permit")
-                if isWarning || permits && !Self.rejections.contains(rest.first?.lowercased() ?? "") { fallthrough }
+                if isWarning || permits && !Self.rejectingRestrictions.contains(rest.first?.lowercased() ?? "") {
+                    fallthrough
+                }
                 guard concernsClients, !parameters.peek("relay_domains").isEmpty else { return permitted }
-                limitedClients = limitedClients.union(undecided)
-                if concernsLogins { limitsLogins = true }
+                relayDomainOnlyClients = relayDomainOnlyClients.union(undecided)
+                if concernsLogins { limitsLoginsToRelayDomains = true }
                 if permits { return permitted.union(undecided) }
             case _
-            where isWarning || word.hasPrefix(bytes: "permit_") || Self.formalChecks.contains { $0.matches(word.utf8) }:
+            where isWarning || word.hasPrefix(bytes: "permit_")
+                || Self.syntaxRestrictions.contains { $0.matches(word.utf8) }:
                 converter.addDifference(subject, "not converted")
-            case _ where Self.rejections.contains(word): return permitted
+            case _ where Self.rejectingRestrictions.contains(word): return permitted
             case "check_client_access":
                 if checkClients(converter.table(named: argument, in: name), &permitted, &undecided) { continue }
                 unconvertedRules.append((subject, undecided))
@@ -109,7 +113,7 @@ struct RelayAccess {
             case "check_sender_access", "check_recipient_access", "check_helo_access":
                 let table = converter.table(named: argument, in: name)
                 let isExclusive =
-                    listedClients.intersection(permitted).isEmpty && limitedClients.isEmpty
+                    listedClients.intersection(permitted).isEmpty && relayDomainOnlyClients.isEmpty
                     && word != "check_helo_access"
                 if isExclusive, convertAllowList(table, isSender: word == "check_sender_access", next: rest.first) {
                     return permitted.union(undecided)
@@ -274,12 +278,13 @@ extension Converter {
             }
             return true
         }
-        if !read(parameters["mynetworks"].words, isExcluded: false, depth: 0) {
+        if !read(parameters["mynetworks"].postfixListItems, isExcluded: false, depth: 0) {
             addDifference("mynetworks", "the items after one that could not be converted were left out")
         }
         parameters.markConverted("mynetworks_style")
         let derived = networks.subtracting(.loopback)
-        guard !isExplicit("mynetworks"), parameters.peek("mynetworks") == main.peek("mynetworks"), !derived.isEmpty
+        guard !isExplicit("mynetworks"), parameters.peek("mynetworks") == mainParameters.peek("mynetworks"),
+            !derived.isEmpty
         else {
             return networks
         }

@@ -46,7 +46,7 @@ extension Converter {
         } else if !key.localPart.isEmpty, !key.contains(where: "*?!".contains) {
             let (rank, domain) = key.domainPart.isEmpty ? (1000, "*") : (0, key.domainPart)
             found = [(rank, "\(key.localPart)@\(domain)")]
-            found += main["recipient_delimiter"].map { (rank + 1, "\(key.localPart)\($0)*@\(domain)") }
+            found += mainParameters["recipient_delimiter"].map { (rank + 1, "\(key.localPart)\($0)*@\(domain)") }
         }
         return found.allSatisfy { AddressPatterns.pattern($0.pattern) != nil } ? found : nil
     }

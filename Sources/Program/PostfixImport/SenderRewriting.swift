@@ -12,17 +12,17 @@ struct SenderRewriting {
         let (envelopeMaps, headerMaps) = (
             converter.senderMaps("envelope_sender"), converter.senderMaps("header_sender")
         )
-        let clients = converter.main["local_header_rewrite_clients"].words
+        let clients = converter.mainParameters["local_header_rewrite_clients"].postfixListItems
         let rewritesAllHeaders =
             clients.contains("static:all") || clients.contains("permit_mynetworks")
-            || !converter.main.peek("remote_header_rewrite_domain").isEmpty
+            || !converter.mainParameters.peek("remote_header_rewrite_domain").isEmpty
         let patterns = AddressMap.patterns(of: envelopeMaps + headerMaps + [generic]).filter { $0 != "<>" }
         for pattern in patterns {
-            let queued = converter.canonical(pattern.sample, by: envelopeMaps)
+            let queued = converter.canonical(pattern.sampleAddress, by: envelopeMaps)
             let sent = converter.rewrite(queued, by: generic)
             if sent != queued { renamedOnDelivery.append((pattern, queued, sent)) }
-            let localAuthor = converter.rewrite(converter.canonical(pattern.sample, by: headerMaps), by: generic)
-            let remoteAuthor = converter.rewrite(pattern.sample, by: generic)
+            let localAuthor = converter.rewrite(converter.canonical(pattern.sampleAddress, by: headerMaps), by: generic)
+            let remoteAuthor = converter.rewrite(pattern.sampleAddress, by: generic)
             guard let sender = sent.asTarget(of: pattern) else {
                 converter.addDifference(
                     "the sender \(pattern)", "not converted: its replacement is not an address or @domain")
@@ -31,7 +31,7 @@ struct SenderRewriting {
             func add(author: String, client: [Setting] = []) {
                 var members = (pattern == "*" ? [] : [Setting("sender", pattern)]) + client
                 members.append(.init("envelopeSender", sender))
-                if author != pattern.sample, let address = author.asTarget(of: pattern) {
+                if author != pattern.sampleAddress, let address = author.asTarget(of: pattern) {
                     members.append(.init("fromAddress", address))
                 }
                 rules.append(.object(members))
@@ -53,15 +53,15 @@ struct SenderRewriting {
 extension Converter {
     fileprivate func senderMaps(_ addressClass: String) -> [AddressMap] {
         var maps = canonicalMaps(for: addressClass, isNarrowed: false)
-        let domains = main.peek("masquerade_domains").lowercased().words
+        let domains = mainParameters.peek("masquerade_domains").lowercased().postfixListItems
         // Postfix masquerades to the first matching domain. A recursive map does the same only if no domain is another's subdomain.
         let isSimple = !domains.contains { domain in
             domain.hasPrefix("!") || domains.contains { domain.hasSuffix("." + $0) }
         }
-        if isSimple, main.peek("masquerade_exceptions").isEmpty,
-            main.peek("masquerade_classes").words.contains(addressClass)
+        if isSimple, mainParameters.peek("masquerade_exceptions").isEmpty,
+            mainParameters.peek("masquerade_classes").postfixListItems.contains(addressClass)
         {
-            main.markConverted("masquerade_domains")
+            mainParameters.markConverted("masquerade_domains")
             maps.append(
                 AddressMap(domains.map { .init(pattern: "*@*." + $0, value: "@" + $0, origin: "masquerade_domains") }))
         }
@@ -69,7 +69,7 @@ extension Converter {
     }
 
     func reportSenderExtensions() {
-        let delimiter = main["recipient_delimiter"]
+        let delimiter = mainParameters["recipient_delimiter"]
         guard let first = delimiter.first else { return }
         addDifference(
             "recipient_delimiter = \(delimiter)", "rules and routes for the sender NAME@ do not match NAME\(first)TAG@")

@@ -6,7 +6,7 @@ extension String {
     var lines: [String] { split(bytes: "\n").map(\.trimmed).filter { !$0.isEmpty } }
 
     /// The items of a Postfix list, which are separated by commas and white space outside braces.
-    var words: [String] {
+    var postfixListItems: [String] {
         var (words, depth) = ([""], 0)
         for scalar in unicodeScalars {
             if depth == 0, scalar == "," || scalar.properties.isWhitespace {

@@ -5,12 +5,12 @@ internal import Primitives
 final class Transports {
     private typealias Hop = (transport: String, nexthop: String)
     /// The upstream, followed by its fallbacks.
-    private typealias Path = [String]
+    private typealias UpstreamChain = [String]
 
     private struct SenderPath: Hashable {
         /// An address, or a pattern with `*`.
         var sender: String
-        var path: Path
+        var path: UpstreamChain
     }
 
     private let converter: Converter
@@ -38,17 +38,18 @@ final class Transports {
 
     /// The recipients that have an SMTP transport, if Postfix rejects or discards all others, as on staging systems.
     var allowedRecipients: [String]? {
-        guard ["error", "discard", "retry"].contains(command(of: hop(to: "*".sample, from: "*".sample))) else {
+        guard ["error", "discard", "retry"].contains(command(of: hop(to: "*".sampleAddress, from: "*".sampleAddress)))
+        else {
             return nil
         }
         let patterns = (transportMap.rules + relayDomains.rules).map(\.pattern)
-            .filter { command(of: hop(to: $0.sample, from: "*".sample)) == "smtp" }
+            .filter { command(of: hop(to: $0.sampleAddress, from: "*".sampleAddress)) == "smtp" }
         // An empty list would allow everyone, so use a reserved domain, which matches no real recipient.
         return patterns.isEmpty ? ["nobody.invalid"] : patterns.map { $0.removing(prefix: "*@") ?? $0 }
     }
 
-    func routesAlike(_ recipient: String, _ other: String) -> Bool {
-        hop(to: recipient, from: "*".sample) == hop(to: other, from: "*".sample)
+    func haveSameNextHop(_ recipient: String, _ other: String) -> Bool {
+        hop(to: recipient, from: "*".sampleAddress) == hop(to: other, from: "*".sampleAddress)
     }
 
     // MARK: What Postfix does
@@ -59,7 +60,7 @@ final class Transports {
             map.rule(for: sender).flatMap { $0.value.uppercased() == "DUNNO" ? nil : $0.value }
         }
         func split(_ text: String) -> Hop { text.split(atFirst: ":").map { ($0.before, $0.after) } ?? (text, "") }
-        let (main, isRelayDomain) = (converter.main, relayDomains.rule(for: recipient) != nil)
+        let (main, isRelayDomain) = (converter.mainParameters, relayDomains.rule(for: recipient) != nil)
         var hop = split(isRelayDomain ? main["relay_transport"] : value(senderTransports) ?? main["default_transport"])
         if hop.nexthop.isEmpty { hop.nexthop = value(senderRelayHosts) ?? main["relayhost"] }
         guard let rule = transportMap.rule(for: recipient) else { return hop }
@@ -142,12 +143,13 @@ final class Transports {
                 return false
             }
         if patterns.contains(where: { !$0.isWildcard }) { converter.reportSenderExtensions() }
-        var classes = patterns.map { (pattern: $0, sample: $0.sample) }
+        var classes = patterns.map { (pattern: $0, sample: $0.sampleAddress) }
         var samples = Dictionary(classes.map { ($0.pattern, $0.sample) }) { first, _ in first }
         for (source, before, after) in renamed where !patterns.isEmpty {
-            let pattern = after.lowercased().replacing(bytes: .anything, with: "*")
+            let pattern = after.lowercased().replacing(bytes: .wildcardPlaceholder, with: "*")
             let known = samples[pattern]
-            guard try path(to: "*".sample, from: before) != path(to: "*".sample, from: known ?? after) else {
+            guard try path(to: "*".sampleAddress, from: before) != path(to: "*".sampleAddress, from: known ?? after)
+            else {
                 continue
             }
             if known == nil, !pattern.isWildcard || pattern.isDomainPattern {
@@ -172,9 +174,9 @@ final class Transports {
     ) throws(ImportFailure) -> [SenderPath] {
         var result: [SenderPath] = []
         // The paths of the wildcard patterns seen so far, keyed by the suffix after their last `*`.
-        var wildcards: [String: Path] = [:]
-        for (pattern, sample) in [("*", "*".sample)] + senders.reversed() {
-            let path = try path(to: recipient.sample, from: sample)
+        var wildcards: [String: UpstreamChain] = [:]
+        for (pattern, sample) in [("*", "*".sampleAddress)] + senders.reversed() {
+            let path = try path(to: recipient.sampleAddress, from: sample)
             let wider = pattern.suffixes.compactMap { wildcards[$0] }.first
             guard !path.isEmpty, path != wider else { continue }
             result.append(SenderPath(sender: pattern, path: path))
@@ -184,13 +186,13 @@ final class Transports {
     }
 
     /// The upstreams that this mail uses; empty if Postfix does not deliver it by SMTP.
-    private func path(to recipient: String, from sender: String) throws(ImportFailure) -> Path {
+    private func path(to recipient: String, from sender: String) throws(ImportFailure) -> UpstreamChain {
         let hop = hop(to: recipient, from: sender)
         if let service = service(of: hop), service.command == "smtp" {
             return try upstreams.names(via: service, to: hop.nexthop, from: sender)
         }
         let origin = transportMap.rule(for: recipient)?.origin ?? senderTransports.rule(for: sender)?.origin
-        let isRejected = recipient == "*".sample && sender == "*".sample && allowedRecipients != nil
+        let isRejected = recipient == "*".sampleAddress && sender == "*".sampleAddress && allowedRecipients != nil
         converter.addDifference(
             origin ?? "default_transport or relay_transport",
             isRejected
@@ -200,7 +202,7 @@ final class Transports {
         return []
     }
 
-    private func route(_ conditions: [Setting], _ sender: String, _ path: Path) -> JSON {
+    private func route(_ conditions: [Setting], _ sender: String, _ path: UpstreamChain) -> JSON {
         var members = conditions
         if sender != "*" {
             members.append(sender.isWildcard ? .init("senderDomain", sender.domainPart) : .init("sender", sender))

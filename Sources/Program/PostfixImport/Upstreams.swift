@@ -11,12 +11,12 @@ final class Upstreams {
 
     private let converter: Converter
     private var parameters: [String: Parameters] = [:]
-    private var all: [(name: String, upstream: Upstream)] = []
+    private var namedUpstreams: [(name: String, upstream: Upstream)] = []
     private var knownNames: [Upstream: String] = [:]
     /// The number of upstreams for each host name prefix.
     private var hostCounts: [Substring: Int] = [:]
     /// The entries of the password and TLS policy tables, and whether a next hop has used each.
-    private var isUsed: [String: Bool] = [:]
+    private var isUsedByEntryOrigin: [String: Bool] = [:]
 
     init(_ converter: Converter) { self.converter = converter }
 
@@ -38,8 +38,11 @@ final class Upstreams {
         let parameters = try parameters(of: service)
         parameters.markConverted("fallback_relay")
         var names: [String] = []
-        for nexthop in (nexthops.isEmpty ? [""] : nexthops.words) + parameters["smtp_fallback_relay"].words {
-            var upstream = nexthop.isEmpty ? direct(parameters) : try relay(nexthop, parameters, from: sender)
+        for nexthop in (nexthops.isEmpty ? [""] : nexthops.postfixListItems)
+            + parameters["smtp_fallback_relay"].postfixListItems
+        {
+            var upstream =
+                nexthop.isEmpty ? mxUpstream(parameters) : try relayUpstream(nexthop, parameters, from: sender)
             upstream.settings += limits(of: service.name, parameters, isDirect: nexthop.isEmpty)
             names.append(name(of: upstream))
         }
@@ -47,10 +50,10 @@ final class Upstreams {
     }
 
     func finish() -> [JSON] {
-        for origin in isUsed.filter({ !$0.value }).keys.sorted() {
+        for origin in isUsedByEntryOrigin.filter({ !$0.value }).keys.sorted() {
             converter.addDifference(origin, "not converted: no relay host uses this entry")
         }
-        return all.map { name, upstream in
+        return namedUpstreams.map { name, upstream in
             var members = [Setting("name", name)] + upstream.settings
             if let password = upstream.password {
                 converter.files[name + ".password"] = Array((password + "\n").utf8)
@@ -73,13 +76,13 @@ final class Upstreams {
         let (base, count) = (String(host.map { $0 == ":" ? "-" : $0 }), hostCounts[host, default: 0] + 1)
         let name = count == 1 ? base : "\(base)_\(count)"
         (knownNames[upstream], hostCounts[host]) = (name, count)
-        all.append((name, upstream))
+        namedUpstreams.append((name, upstream))
         return name
     }
 
     // MARK: Next hops
 
-    private func direct(_ parameters: Parameters) -> Upstream {
+    private func mxUpstream(_ parameters: Parameters) -> Upstream {
         var settings: [Setting] = [.init("type", "mx")]
         if let port = Service.port(parameters["smtp_tcp_port"]), port != 25 {
             settings.append(.init("port", .number(Int(port))))
@@ -93,7 +96,7 @@ final class Upstreams {
         return Upstream(host: "direct", settings: settings + [.init("tls", mode)])
     }
 
-    private func relay(_ nexthop: String, _ parameters: Parameters, from sender: String) throws(ImportFailure)
+    private func relayUpstream(_ nexthop: String, _ parameters: Parameters, from sender: String) throws(ImportFailure)
         -> Upstream
     {
         let parts = nexthop.hasSuffix("]") ? nil : nexthop.split(atLast: ":")
@@ -122,7 +125,7 @@ final class Upstreams {
         if let (user, password) = credentials(parameters, host: host, nexthop: nexthop, sender: sender) {
             (login, upstream.password) = ([.init("user", user)], password)
             parameters.markConverted("smtp_sasl_tls_security_options")
-            let refusesCleartext = parameters["smtp_sasl_security_options"].words.contains("noplaintext")
+            let refusesCleartext = parameters["smtp_sasl_security_options"].postfixListItems.contains("noplaintext")
             if mode == "off", !refusesCleartext {
                 login.append(.init("authenticationWithoutTls", .flag(true)))
             } else if mode == "off" || mode == "opportunistic" {
@@ -134,7 +137,8 @@ final class Upstreams {
         if mode != "off", isImplicit || port == 465 {
             upstream.settings.append(.init("implicitTls", .flag(isImplicit)))
         }
-        upstream.settings += verification(policy, parameters, host: host, isVerified: mode == "verify") + login
+        upstream.settings +=
+            tlsVerificationSettings(policy, parameters, host: host, isVerified: mode == "verify") + login
         if mode != "off", converter.copyCertificate(of: "smtp", parameters, to: "client") {
             upstream.settings += [.init("certificateFile", "client.pem"), .init("privateKeyFile", "client.key")]
         }
@@ -156,12 +160,12 @@ final class Upstreams {
         return mode
     }
 
-    private func verification(
+    private func tlsVerificationSettings(
         _ policy: LookupTable.Entry?, _ parameters: Parameters, host: String, isVerified: Bool
     ) -> [Setting] {
         let (file, directory) = (parameters["smtp_tls_CAfile"], parameters["smtp_tls_CApath"])
         var name = IPAddress(host) == nil ? nil : host
-        for attribute in policy?.value.words.dropFirst() ?? [] {
+        for attribute in policy?.value.postfixListItems.dropFirst() ?? [] {
             let match = attribute.removing(prefix: "match=") ?? ""
             if isVerified, match.contains(bytes: "."), isDomainName(match) {
                 name = match
@@ -208,15 +212,17 @@ final class Upstreams {
 
     /// The XOAUTH2 plugins for Cyrus SASL take an access token, or the path of a file with tokens, as the password.
     private func isOAuthToken(_ password: String, _ parameters: Parameters) -> Bool {
-        let mechanisms = parameters.peek("smtp_sasl_mechanism_filter").lowercased().words
+        let mechanisms = parameters.peek("smtp_sasl_mechanism_filter").lowercased().postfixListItems
         let directories = mechanisms.contains("xoauth2") ? ["/"] : ["/etc/", "/var/"]
         return mechanisms == ["xoauth2"] || directories.contains(where: password.hasPrefix(bytes:))
     }
 
     private func lookUp(_ keys: [String], in table: LookupTable) -> LookupTable.Entry? {
-        for entry in table.entries where isUsed[entry.origin] == nil { isUsed[entry.origin] = false }
+        for entry in table.entries where isUsedByEntryOrigin[entry.origin] == nil {
+            isUsedByEntryOrigin[entry.origin] = false
+        }
         guard let entry = keys.lazy.compactMap(table.entry).first else { return nil }
-        isUsed[entry.origin] = true
+        isUsedByEntryOrigin[entry.origin] = true
         return entry
     }
 
@@ -227,7 +233,7 @@ final class Upstreams {
         let (helo, sources) = (
             parameters["smtp_helo_name"], [parameters["smtp_bind_address"], parameters["smtp_bind_address6"]]
         )
-        if helo != converter.main["myhostname"] {
+        if helo != converter.mainParameters["myhostname"] {
             if isDomainName(helo) {
                 members.append(.init("helo", helo))
             } else {
@@ -237,7 +243,7 @@ final class Upstreams {
         let addresses = sources.map(\.withoutBrackets).filter { !["", "0.0.0.0", "::"].contains($0) }
         if !addresses.isEmpty { members.append(.init("sourceAddresses", addresses)) }
         // Postfix's queue manager applies these limits, so a service's overrides in master.cf have no effect.
-        converter.main.markConverted(
+        converter.mainParameters.markConverted(
             "default_destination_concurrency_limit", "default_destination_recipient_limit",
             "default_destination_rate_delay")
         let counts = [
@@ -255,7 +261,7 @@ final class Upstreams {
             let (period, unit) = [(1, "s"), (60, "m"), (3600, "h"), (86400, "d")].first(where: { $0.0 >= delay })
         else {
             converter.addDifference(
-                "\(name) = \(converter.main[name])", "not converted; see the upstream's rate and perProvider")
+                "\(name) = \(converter.mainParameters[name])", "not converted; see the upstream's rate and perProvider")
             return members
         }
         return members + [.init("rate", "\(period / delay) messages/\(unit)")]

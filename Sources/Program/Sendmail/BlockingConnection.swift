@@ -2,23 +2,23 @@ internal import Glibc
 
 /// Blocking TCP I/O, for a command that has nothing else to do while it waits.
 enum BlockingConnection {
-    struct Refusal: Error { var text: String }
+    struct ConnectError: Error { var text: String }
 
     /// Connects to the first of the host's addresses that accepts. `timeout` applies to each attempt, and then to reads
     /// and writes.
-    static func open(_ host: String, _ port: String, timeout: Duration) throws(Refusal) -> Int32 {
+    static func open(_ host: String, _ port: String, timeout: Duration) throws(ConnectError) -> Int32 {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var found: UnsafeMutablePointer<addrinfo>?
         let code = getaddrinfo(host, port, &hints, &found)
-        guard code == 0 else { throw Refusal(text: String(cString: gai_strerror(code))) }
+        guard code == 0 else { throw ConnectError(text: String(cString: gai_strerror(code))) }
         defer { freeaddrinfo(found) }
         var failure = "the host name has no address"
         var next = found
         while let address = next?.pointee {
             let descriptor = socket(address.ai_family, address.ai_socktype | Int32(SOCK_CLOEXEC.rawValue), 0)
             if descriptor >= 0 {
-                wait(timeout, on: descriptor)
+                setTimeout(timeout, on: descriptor)
                 if connect(descriptor, address.ai_addr, address.ai_addrlen) == 0 { return descriptor }
             }
             // connect(2) fails with EINPROGRESS when SO_SNDTIMEO expires.
@@ -26,10 +26,10 @@ enum BlockingConnection {
             if descriptor >= 0 { close(descriptor) }
             next = address.ai_next
         }
-        throw Refusal(text: failure)
+        throw ConnectError(text: failure)
     }
 
-    static func wait(_ timeout: Duration, on descriptor: Int32) {
+    static func setTimeout(_ timeout: Duration, on descriptor: Int32) {
         var limit = timeval(tv_sec: Int(timeout.components.seconds), tv_usec: 0)
         for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
             setsockopt(descriptor, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))

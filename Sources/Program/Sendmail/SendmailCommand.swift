@@ -29,30 +29,30 @@ package enum SendmailCommand {
 
     package static func run(_ words: [String]) async -> Int32 {
         if words.contains("--help") {
-            Output.line(help)
+            Output.writeLine(help)
             return 0
         }
         do {
             return try perform(SendmailOptions(words))
         } catch let error as UsageError {
-            Output.error("sendmail: \(error.text)\n  see: baton sendmail --help")
+            Output.writeError("sendmail: \(error.text)\n  see: baton sendmail --help")
             return EX_USAGE
         } catch let error as CommandFailure {
             warn(error.text)
-            return error.code
+            return error.exitStatus
         } catch {
             warn("\(error)")
             return EX_TEMPFAIL
         }
     }
 
-    static func warn(_ text: String) { Output.error("sendmail: \(printable(text))") }
+    static func warn(_ text: String) { Output.writeError("sendmail: \(printable(text))") }
 
     private static func perform(_ options: SendmailOptions) throws -> Int32 {
         let settings = SendmailSettings(path: options.settingsFile)
         let mailer = SendmailMailer(settings: settings)
         if let error = settings.error, options.task != .send, options.task != .checkAliases {
-            throw CommandFailure(error, code: EX_CONFIG)
+            throw CommandFailure(error, exitStatus: EX_CONFIG)
         }
         if [.send, .verify, .checkAliases].contains(options.task) {
             for warning in settings.aliases.warnings { warn("\(settings.aliasesFile), \(warning)") }
@@ -65,7 +65,7 @@ package enum SendmailCommand {
         case .list: try mailer.list()
         case .verify:
             let outcome = verify(options.recipients, mailer)
-            for address in outcome.waiting { Output.line(printable(address)) }
+            for address in outcome.pendingRecipients { Output.writeLine(printable(address)) }
             return outcome.rejected.isEmpty ? 0 : EX_NOUSER
         case .checkAliases:
             // Report problems only as warnings, because installing other packages fails if `newaliases` fails.
@@ -77,7 +77,7 @@ package enum SendmailCommand {
 
     private static func send(_ options: SendmailOptions, _ mailer: SendmailMailer) throws -> Int32 {
         var input = SendmailInput()
-        let letter = mailer.letter(try input.message(ignoresDots: options.ignoresDots), options)
+        let letter = mailer.makeSubmission(try input.readMessage(ignoresDots: options.ignoresDots), options)
         guard !letter.recipients.isEmpty else {
             throw UsageError("no recipients: give them as arguments, or use -t with a To header in the message")
         }

@@ -13,10 +13,10 @@ internal import SMTP
 struct SendmailMailer {
     let settings: SendmailSettings
 
-    var spool: SendmailSpool { SendmailSpool(directory: settings.spool) }
+    var spool: SendmailSpool { SendmailSpool(directory: settings.spoolDirectory) }
 
     /// Builds the envelope and the content of a program's message. Aliases are not expanded yet.
-    func letter(_ text: [UInt8], _ options: SendmailOptions) -> SendmailLetter {
+    func makeSubmission(_ text: [UInt8], _ options: SendmailOptions) -> SendmailSubmission {
         let user = getpwuid(getuid())?.pointee
         let login = user.map { String(cString: $0.pw_name) } ?? "uid\(getuid())"
         // The full name is the first part of the comment field (passwd(5)).
@@ -27,36 +27,39 @@ struct SendmailMailer {
             domain: settings.domain, author: authors.first, authorName: options.fullName ?? String(ownName ?? ""))
         let id = "\(Clock.wall().milliseconds).\(String(randomBits(), radix: 36))@\(settings.hostname)"
         let message = SendmailMessage(text, defaults: defaults, id: id, date: Clock.wall())
-        return SendmailLetter(
-            sender: sender, recipients: options.recipients + (options.readsHeader ? message.recipients : []),
-            notify: options.notify?.rawValue, returned: options.returned?.rawValue,
+        return SendmailSubmission(
+            sender: sender,
+            recipients: options.recipients + (options.readsRecipientsFromHeader ? message.recipients : []),
+            notify: options.notify?.rawValue, returned: options.dsnReturn?.rawValue,
             envelopeID: options.envelopeID.isEmpty ? nil : options.envelopeID, content: message.content)
     }
 
     /// Sends a new message; throws if a part of it could be neither sent nor stored.
-    func submit(_ letter: SendmailLetter) throws(CommandFailure) -> SendmailOutcome {
+    func submit(_ letter: SendmailSubmission) throws(CommandFailure) -> SendmailOutcome {
         if let error = settings.error { throw hold(letter, forSettingsError: error) }
         var outcome = expand(letter.recipients)
         deliver(letter, &outcome)
         do {
             try handleUnaccepted(letter, &outcome, arrival: Clock.wall())
         } catch {
-            let cause = outcome.rejected.first?.description ?? outcome.reason
-            let sent = outcome.accepted == 0 ? "not sent" : "sent to only \(counted(outcome.accepted, "recipient"))"
+            let cause = outcome.rejected.first?.description ?? outcome.deferralReason
+            let sent =
+                outcome.acceptedCount == 0
+                ? "not sent" : "sent to only \(countWithNoun(outcome.acceptedCount, "recipient"))"
             throw CommandFailure(
-                "the message was \(sent) (\(cause)) and cannot be spooled: \(error.text)", code: EX_TEMPFAIL)
+                "the message was \(sent) (\(cause)) and cannot be spooled: \(error.text)", exitStatus: EX_TEMPFAIL)
         }
         return outcome
     }
 
-    private func hold(_ letter: SendmailLetter, forSettingsError reason: String) -> CommandFailure {
+    private func hold(_ letter: SendmailSubmission, forSettingsError reason: String) -> CommandFailure {
         var held = letter
         held.recipients = letter.recipients.map { settings.aliases.localName($0) ?? $0 }
         held.holdReason = reason
         do {
-            return CommandFailure("\(reason); \(Self.holdNotice(heldAs: try spool.add(held)))", code: EX_CONFIG)
+            return CommandFailure("\(reason); \(Self.holdNotice(heldAs: try spool.add(held)))", exitStatus: EX_CONFIG)
         } catch {
-            return CommandFailure("\(reason); the message cannot be spooled: \(error.text)", code: EX_CONFIG)
+            return CommandFailure("\(reason); the message cannot be spooled: \(error.text)", exitStatus: EX_CONFIG)
         }
     }
 
@@ -69,7 +72,7 @@ struct SendmailMailer {
         var outcome = SendmailOutcome()
         for recipient in recipients {
             let expansion = settings.expand(recipient)
-            outcome.waiting += expansion.addresses
+            outcome.pendingRecipients += expansion.addresses
             outcome.diagnostics += expansion.warnings.map { "\(recipient): \($0)" }
             if let failure = expansion.failure {
                 outcome.reject(settings.aliases.localName(recipient) ?? recipient, Reply(550, 5, 2, 4, failure))
@@ -80,21 +83,21 @@ struct SendmailMailer {
 
     /// Offers the waiting recipients to each server in turn. A server that did not reply to the final dot may have
     /// accepted the message, but the nodes recognize a second submission as a duplicate.
-    func deliver(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome) {
+    func deliver(_ letter: SendmailSubmission, _ outcome: inout SendmailOutcome) {
         outcome.validate(sender: letter.sender)
-        var isReachable = outcome.waiting.isEmpty
+        var isReachable = outcome.pendingRecipients.isEmpty
         for server in settings.servers {
             // A server may close the session at its error or message limit, so reconnect while there is progress.
             var before = Int.max
-            while (1..<before).contains(outcome.waiting.count) {
-                before = outcome.waiting.count
+            while (1..<before).contains(outcome.pendingRecipients.count) {
+                before = outcome.pendingRecipients.count
                 do {
                     let results = try SendmailSession.send(
-                        letter, to: outcome.waiting, at: server, helo: settings.hostname)
+                        letter, to: outcome.pendingRecipients, at: server, helo: settings.hostname)
                     outcome.record(results, from: server)
                     isReachable = true
                 } catch {
-                    outcome.reason = "\(server): \(error)"
+                    outcome.deferralReason = "\(server): \(error)"
                 }
             }
         }
@@ -102,19 +105,19 @@ struct SendmailMailer {
     }
 
     /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unsettled` lists the unhandled ones.
-    func handleUnaccepted(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome, arrival: WallTime)
+    func handleUnaccepted(_ letter: SendmailSubmission, _ outcome: inout SendmailOutcome, arrival: WallTime)
         throws(CommandFailure)
     {
         var rest = letter
-        if !outcome.waiting.isEmpty {
-            (rest.recipients, rest.holdReason) = (outcome.waiting, nil)
+        if !outcome.pendingRecipients.isEmpty {
+            (rest.recipients, rest.holdReason) = (outcome.pendingRecipients, nil)
             _ = try spool.add(rest)
             outcome.isSpooled = true
         }
         guard let first = outcome.rejected.first else { return }
         (rest.recipients, rest.holdReason) = (outcome.rejected.map(\.address), first.reply.description)
         // Store the held message before bouncing it; otherwise a full spool would cause a bounce on every attempt.
-        var name = outcome.accepted == 0 ? try spool.add(rest) : nil
+        var name = outcome.acceptedCount == 0 ? try spool.add(rest) : nil
         // Do not bounce a message that was already held, because its sender has been notified before.
         let isReturned = letter.holdReason == nil && bounce(letter, &outcome, arrival: arrival)
         if name == nil, !isReturned { name = try spool.add(rest) }
@@ -122,15 +125,15 @@ struct SendmailMailer {
     }
 
     /// Notifies the sender of the rejected recipients; false if that is unwanted or impossible.
-    private func bounce(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome, arrival: WallTime) -> Bool {
+    private func bounce(_ letter: SendmailSubmission, _ outcome: inout SendmailOutcome, arrival: WallTime) -> Bool {
         guard letter.recipientOptions.wants(.failure),
             let sender = try? Address(path: letter.sender.utf8, isLenient: true)
         else { return false }
         let now = Clock.wall()
         let id = MessageID(ULID(high: UInt64(now.milliseconds) << 16, low: randomBits()))
         let returnsWhole =
-            letter.content.count <= DeliveryReport.maximumWhole
-            && letter.returned != EnvelopeOptions.Returned.header.rawValue
+            letter.content.count <= DeliveryReport.maximumReturnedMessageSize
+            && letter.returned != EnvelopeOptions.ReturnedContent.header.rawValue
             && !outcome.rejected.contains { $0.reply.code == 552 }
         var report = DeliveryReport(
             id: id, date: now, from: Address(parsed: Array("postmaster@\(settings.domain)".utf8)), to: sender,
@@ -140,11 +143,11 @@ struct SendmailMailer {
             },
             original: returnsWhole ? .whole(letter.content) : .header(letter.content))
         report.envelopeID = XText.encode((letter.envelopeID ?? "").utf8)
-        var notice = SendmailLetter(sender: "", recipients: [], content: report.content().bytes)
+        var notice = SendmailSubmission(sender: "", recipients: [], content: report.content().bytes)
         var delivery = expand([letter.sender])
         deliver(notice, &delivery)
-        guard !delivery.waiting.isEmpty else { return delivery.accepted > 0 }
-        notice.recipients = delivery.waiting
+        guard !delivery.pendingRecipients.isEmpty else { return delivery.acceptedCount > 0 }
+        notice.recipients = delivery.pendingRecipients
         do {
             _ = try spool.add(notice)
             return true

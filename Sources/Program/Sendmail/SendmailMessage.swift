@@ -15,7 +15,7 @@ struct SendmailMessage {
     init(_ text: [UInt8], defaults: MessageRepair.Defaults, id: String, date: WallTime) {
         var content = DotStuffing.stuffed(MessageRepair.repaired(text, defaults: defaults))
         func fields(_ names: [String]) -> [Range<Int>] {
-            names.flatMap { HeaderSection.places(of: Array($0.utf8), inStuffed: content) }
+            names.flatMap { HeaderSection.fieldRanges(of: Array($0.utf8), inStuffed: content) }
         }
         let resent = fields(Self.recipientFields.map { "resent-" + $0 })
         recipients = (resent.isEmpty ? fields(Self.recipientFields) : resent).flatMap { field in

@@ -14,19 +14,19 @@ struct SendmailOptions: Equatable {
     var sender: String?
     var fullName: String?
     /// `-t`: also reads recipients from the header.
-    var readsHeader = false
+    var readsRecipientsFromHeader = false
     /// `-i`: a line with a single dot does not end the message.
     var ignoresDots = false
     var recipients: [String] = []
     var notify: RecipientOptions.Notify?
-    var returned: EnvelopeOptions.Returned?
+    var dsnReturn: EnvelopeOptions.ReturnedContent?
     var envelopeID = ""
     var settingsFile = "/etc/baton-sendmail.conf"
 
     /// Options that take a value, in the same argument or the next.
     private static let optionsWithValue = Set("ABCFLNORVXbefhopr")
     /// Flags about queueing, error reporting and verbosity, which other MTAs ignore too.
-    private static let ignored = Set("GIUmnv")
+    private static let ignoredFlags = Set("GIUmnv")
 
     init(_ words: [String]) throws(UsageError) {
         var rest = words[...]
@@ -64,9 +64,9 @@ struct SendmailOptions: Equatable {
 
     private mutating func apply(_ letter: Character) throws(UsageError) {
         switch letter {
-        case "t": readsHeader = true
+        case "t": readsRecipientsFromHeader = true
         case "i": ignoresDots = true
-        default: guard Self.ignored.contains(letter) else { throw UsageError("unknown option -\(letter)") }
+        default: guard Self.ignoredFlags.contains(letter) else { throw UsageError("unknown option -\(letter)") }
         }
     }
 
@@ -77,12 +77,12 @@ struct SendmailOptions: Equatable {
         case "C": settingsFile = value
         case "V": envelopeID = value
         case "o" where value == "i": ignoresDots = true
-        case "N": notify = try Self.notify(value)
+        case "N": notify = try Self.parseNotify(value)
         case "R":
-            guard let what = ["full": EnvelopeOptions.Returned.whole, "hdrs": .header][value] else {
+            guard let what = ["full": EnvelopeOptions.ReturnedContent.whole, "hdrs": .header][value] else {
                 throw UsageError("-R: expected full or hdrs, got \(value)")
             }
-            returned = what
+            dsnReturn = what
         case "b":
             guard let task = ["m": Task.send, "s": .serve, "p": .list, "v": .verify, "i": .checkAliases][value] else {
                 throw UsageError("-b\(value) is not supported; use -bm, -bs, -bp, -bv or -bi")
@@ -101,7 +101,7 @@ struct SendmailOptions: Equatable {
         if fullName == nil, !Array(name).isEmpty { fullName = String(decoding: Array(name), as: UTF8.self) }
     }
 
-    private static func notify(_ value: String) throws(UsageError) -> RecipientOptions.Notify {
+    private static func parseNotify(_ value: String) throws(UsageError) -> RecipientOptions.Notify {
         var events: RecipientOptions.Notify = []
         let known = ["success": RecipientOptions.Notify.success, "failure": .failure, "delay": .delay]
         for word in value.lowercased().split(separator: ",") where value.lowercased() != "never" {

@@ -11,11 +11,11 @@ struct SendmailOutcome {
         var description: String { "\(address) is refused: \(reply)" }
     }
 
-    private(set) var accepted = 0
+    private(set) var acceptedCount = 0
     private(set) var rejected: [Rejection] = []
-    var waiting: [String] = []
-    /// Why the recipients in `waiting` have not been accepted yet.
-    var reason = ""
+    var pendingRecipients: [String] = []
+    /// Why the recipients in `pendingRecipients` have not been accepted yet.
+    var deferralReason = ""
     /// The waiting recipients are in a new spool file.
     var isSpooled = false
     /// No server answered.
@@ -25,11 +25,11 @@ struct SendmailOutcome {
     private var hasMalformedAddress = false
 
     /// The recipients that were neither accepted nor spooled.
-    var unsettled: [String] { (isSpooled ? [] : waiting) + rejected.map(\.address) }
+    var unhandledRecipients: [String] { (isSpooled ? [] : pendingRecipients) + rejected.map(\.address) }
 
     /// The exit status. It is 0 if any recipient was accepted or is waiting, because a caller that retried would send duplicates.
     var exitStatus: Int32 {
-        guard accepted == 0, waiting.isEmpty, !rejected.isEmpty else { return 0 }
+        guard acceptedCount == 0, pendingRecipients.isEmpty, !rejected.isEmpty else { return 0 }
         return hasMalformedAddress ? EX_DATAERR : EX_UNAVAILABLE
     }
 
@@ -41,9 +41,9 @@ struct SendmailOutcome {
 
     /// Drops duplicates and rejects malformed recipients, or all of them if the sender is malformed.
     mutating func validate(sender: String) {
-        let recipients = waiting
+        let recipients = pendingRecipients
         var seen: Set<String> = []
-        waiting = []
+        pendingRecipients = []
         for recipient in recipients where seen.insert(recipient).inserted {
             let senderError = sender.isEmpty ? nil : Self.syntaxError(in: sender)
             if let reply = senderError.map({ Reply(553, 5, 1, 7, "malformed sender \(sender): \($0)") })
@@ -52,7 +52,7 @@ struct SendmailOutcome {
                 hasMalformedAddress = true
                 reject(recipient, reply)
             } else {
-                waiting.append(recipient)
+                pendingRecipients.append(recipient)
             }
         }
     }
@@ -68,7 +68,7 @@ struct SendmailOutcome {
 
     /// The reply to apply to all waiting recipients, if the server gave the same policy rejection (X.7.X, such as relaying denied)
     /// to every RCPT until it hung up. Servers delay such replies, so trying a long list in full would take hours.
-    private static func denial(in outcomes: [RecipientResult.Outcome]) -> RecipientResult.Outcome? {
+    private static func commonPolicyRejection(in outcomes: [RecipientResult.Outcome]) -> RecipientResult.Outcome? {
         guard case .failed(let reply)? = outcomes.first, reply.enhanced?.subject == 7 else { return nil }
         let rest = outcomes.drop { $0 == .failed(reply) }
         guard case .notSent(.closing, _)? = rest.first, rest.startIndex > 1 else { return nil }
@@ -77,19 +77,19 @@ struct SendmailOutcome {
 
     /// Applies the results of a session. Recipients without a result keep waiting.
     mutating func record(_ results: [String: RecipientResult.Outcome], from server: HostPort) {
-        let recipients = waiting
-        let denial = accepted == 0 ? Self.denial(in: recipients.compactMap { results[$0] }) : nil
-        waiting = recipients.filter { address in
+        let recipients = pendingRecipients
+        let denial = acceptedCount == 0 ? Self.commonPolicyRejection(in: recipients.compactMap { results[$0] }) : nil
+        pendingRecipients = recipients.filter { address in
             switch denial ?? results[address] {
             case .delivered:
-                accepted += 1
+                acceptedCount += 1
                 return false
             case .failed(let reply):
                 reject(address, reply)
                 return false
-            case .deferred(let reply): reason = "\(server) says \(reply)"
-            case .notSent(let why, let reply): reason = "\(server): \(reply?.description ?? why.description)"
-            case .unanswered(let text): reason = "\(server): \(text)"
+            case .deferred(let reply): deferralReason = "\(server) says \(reply)"
+            case .notSent(let why, let reply): deferralReason = "\(server): \(reply?.description ?? why.description)"
+            case .unanswered(let text): deferralReason = "\(server): \(text)"
             case nil: break
             }
             return true

@@ -12,19 +12,19 @@ extension SendmailMailer {
         for name in try spool.names where !name.hasSuffix(SendmailSpool.heldSuffix) {
             guard let entry = spool.open(name) else { continue }
             defer { close(entry.descriptor) }
-            var outcome = pending(entry.letter)
-            deliver(entry.letter, &outcome)
-            guard outcome.accepted + outcome.rejected.count > 0 || outcome.waiting.isEmpty else {
+            var outcome = initialOutcome(entry.submission)
+            deliver(entry.submission, &outcome)
+            guard outcome.acceptedCount + outcome.rejected.count > 0 || outcome.pendingRecipients.isEmpty else {
                 SendmailCommand.warn(
-                    "\(outcome.isUnreachable ? "all messages stay in the spool" : "\(name) stays in the spool"): \(outcome.reason)"
+                    "\(outcome.isUnreachable ? "all messages stay in the spool" : "\(name) stays in the spool"): \(outcome.deferralReason)"
                 )
                 if outcome.isUnreachable { break } else { continue }
             }
             do {
-                try finish(entry, entry.letter, &outcome)
+                try finish(entry, entry.submission, &outcome)
             } catch {
                 SendmailCommand.warn("\(name): \(error.text)")
-                status = error.code
+                status = error.exitStatus
             }
         }
         return status
@@ -33,14 +33,17 @@ extension SendmailMailer {
     /// Sends one message, even a held one. The options may replace its sender and recipients.
     func resend(_ name: String, _ options: SendmailOptions) throws -> Int32 {
         guard try spool.names.contains(name), let entry = spool.open(name) else {
-            throw CommandFailure("\(name) is not in the spool or cannot be read; see: sendmail -bp", code: EX_NOINPUT)
+            throw CommandFailure(
+                "\(name) is not in the spool or cannot be read; see: sendmail -bp", exitStatus: EX_NOINPUT)
         }
         defer { close(entry.descriptor) }
-        var letter = entry.letter
+        var letter = entry.submission
         letter.sender = options.sender.map(settings.qualified) ?? letter.sender
-        var outcome = options.recipients.isEmpty ? pending(letter) : expand(options.recipients)
+        var outcome = options.recipients.isEmpty ? initialOutcome(letter) : expand(options.recipients)
         deliver(letter, &outcome)
-        if !outcome.waiting.isEmpty { outcome.diagnostics.append("stays in the spool: \(outcome.reason)") }
+        if !outcome.pendingRecipients.isEmpty {
+            outcome.diagnostics.append("stays in the spool: \(outcome.deferralReason)")
+        }
         try finish(entry, letter, &outcome)
         return outcome.exitStatus
     }
@@ -49,38 +52,39 @@ extension SendmailMailer {
         let names = try spool.names
         for name in names {
             guard let entry = spool.open(name) else {
-                Output.line(printable("\(name)  being sent, damaged, or not readable by this user"))
+                Output.writeLine(printable("\(name)  being sent, damaged, or not readable by this user"))
                 continue
             }
             close(entry.descriptor)
-            let letter = entry.letter
+            let letter = entry.submission
             let sender = letter.sender.isEmpty ? "<>" : letter.sender
-            Output.line(printable("\(name)  \(sender)  \(letter.recipients.joined(separator: " "))"))
-            if let reason = letter.holdReason { Output.line(printable("    held: \(reason)")) }
+            Output.writeLine(printable("\(name)  \(sender)  \(letter.recipients.joined(separator: " "))"))
+            if let reason = letter.holdReason { Output.writeLine(printable("    held: \(reason)")) }
         }
         if names.contains(where: { $0.hasSuffix(SendmailSpool.heldSuffix) }) {
-            Output.line("Resend a held message with sendmail -qI NAME [RECIPIENT…], or delete its file.")
+            Output.writeLine("Resend a held message with sendmail -qI NAME [RECIPIENT…], or delete its file.")
         }
-        Output.line(
-            "\(counted(names.count, "message")) in \(settings.spool); for the cluster's queue, run: baton queue list")
+        Output.writeLine(
+            "\(countWithNoun(names.count, "message")) in \(settings.spoolDirectory); for the cluster's queue, run: baton queue list"
+        )
     }
 
     /// Expands only the recipients without a domain; the others were expanded before they were spooled.
-    private func pending(_ letter: SendmailLetter) -> SendmailOutcome {
+    private func initialOutcome(_ letter: SendmailSubmission) -> SendmailOutcome {
         var outcome = expand(letter.recipients.filter { settings.qualified($0) != $0 })
-        outcome.waiting += letter.recipients.filter { settings.qualified($0) == $0 }
+        outcome.pendingRecipients += letter.recipients.filter { settings.qualified($0) == $0 }
         return outcome
     }
 
     private func finish(
-        _ entry: SendmailSpool.Entry, _ letter: SendmailLetter, _ outcome: inout SendmailOutcome
+        _ entry: SendmailSpool.Entry, _ letter: SendmailSubmission, _ outcome: inout SendmailOutcome
     ) throws(CommandFailure) {
         defer { for line in outcome.diagnostics { SendmailCommand.warn("\(entry.name): \(line)") } }
         do {
             try handleUnaccepted(letter, &outcome, arrival: entry.arrival)
         } catch {
             // Remove settled recipients from the file in place, or each queue run would resend to them while the disk is full.
-            try spool.reduceRecipients(entry, to: outcome.unsettled)
+            try spool.reduceRecipients(entry, to: outcome.unhandledRecipients)
             throw error
         }
         try spool.remove(entry.name)

@@ -17,11 +17,11 @@ struct SendmailServer {
             hostname: mailer.settings.hostname, maximumMessageSize: .max, maximumRecipients: Int(Int32.max),
             mayRelay: true, maximumErrors: .max, maximumIdleCommands: .max)
         policy.domain = Array(mailer.settings.domain.utf8)
-        policy.sendsReports = false
+        policy.offersDSN = false
         var session = ServerSession(policy: policy, client: ClientInfo(address: "127.0.0.1"))
         var input = SendmailInput()
         write(session.greeting)
-        while let line = try input.line() {
+        while let line = try input.nextLine() {
             let lineEnd: [UInt8] = line.suffix(2) == [0x0d, 0x0a] ? [0x0d, 0x0a] : [0x0a]
             let command = line.dropLast(line.last == 0x0a ? lineEnd.count : 0)
             // The session parses the line in place and keeps no pointer to it.
@@ -31,7 +31,7 @@ struct SendmailServer {
                 write(listsExtensions ? Reply(250, text: policy.hostname + Self.extensions.utf8) : reply)
             case .collectMessage(let envelope, let prompt):
                 write(prompt)
-                let reply = submit(try input.data(lineEnd: lineEnd), envelope)
+                let reply = submit(try input.readSMTPData(lineEnd: lineEnd), envelope)
                 session.messageEnded(reply)
                 write(reply)
             case .close(let reply): return write(reply)
@@ -46,9 +46,9 @@ struct SendmailServer {
         var options = options
         options.sender = envelope.reversePath?.description ?? ""
         options.recipients = envelope.recipients.map(\.description)
-        options.readsHeader = false
+        options.readsRecipientsFromHeader = false
         do {
-            let outcome = try mailer.submit(mailer.letter(text, options))
+            let outcome = try mailer.submit(mailer.makeSubmission(text, options))
             guard outcome.exitStatus != 0 else { return Reply(250, 2, 0, 0, "Ok: queued") }
             return Reply(554, 5, 0, 0, outcome.diagnostics.suffix(2).map(printable).joined(separator: "\n"))
         } catch {
@@ -59,6 +59,6 @@ struct SendmailServer {
     private func write(_ reply: Reply) {
         var bytes: [UInt8] = []
         reply.append(to: &bytes)
-        Output.export(bytes)
+        Output.writeExportData(bytes)
     }
 }

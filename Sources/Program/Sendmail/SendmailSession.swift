@@ -6,17 +6,17 @@ internal import SMTP
 /// Submits one message over one connection, without TLS: the server is on this machine or its network.
 enum SendmailSession {
     /// Every server must accept 100 recipients in a transaction (RFC 5321 §4.5.3.1.8).
-    private static let defaultBatch = 100
+    private static let defaultRecipientBatchSize = 100
     /// Pipelined commands are written before any reply is read, so the replies must fit into the socket's buffers.
-    private static let maximumBatch = 1000
+    private static let maximumRecipientBatchSize = 1000
 
     /// Returns the outcomes of the recipients that were tried; throws if the session could not be opened.
     static func send(
-        _ letter: SendmailLetter, to recipients: [String], at server: HostPort, helo: String
+        _ letter: SendmailSubmission, to recipients: [String], at server: HostPort, helo: String
     ) throws(UpstreamFailure) -> [String: RecipientResult.Outcome] {
         let timeouts = ClientTimeouts()
         let descriptor: Int32
-        do throws(BlockingConnection.Refusal) {
+        do throws(BlockingConnection.ConnectError) {
             descriptor = try BlockingConnection.open(server.host, String(server.port), timeout: timeouts.connect)
         } catch {
             throw UpstreamFailure(stage: .connect, text: error.text)
@@ -27,7 +27,7 @@ enum SendmailSession {
         session.start(&actions)
         var buffer = [UInt8](repeating: 0, count: 16 << 10)
         var results: [String: RecipientResult.Outcome] = [:]
-        var (batch, untried, limit) = ([String](), recipients[...], defaultBatch)
+        var (batch, untried, limit) = ([String](), recipients[...], defaultRecipientBatchSize)
         func nextTransaction() -> [ClientSession.Event] {
             batch = Array(untried.prefix(limit))
             untried = untried.dropFirst(limit)
@@ -42,14 +42,14 @@ enum SendmailSession {
                 switch actions[position] {
                 case .write(let bytes): isWritten = BlockingConnection.send(bytes, on: descriptor)
                 case .ready(let offers):
-                    limit = min(offers.recipientLimit ?? defaultBatch, maximumBatch)
+                    limit = min(offers.recipientLimit ?? defaultRecipientBatchSize, maximumRecipientBatchSize)
                     for event in nextTransaction() { session.handle(event, &actions) }
                 case .sendContent(let id):
                     isWritten = BlockingConnection.send(letter.content, on: descriptor)
                     if isWritten { session.handle(.contentSent(id), &actions) }
                 case .writeDot: isWritten = BlockingConnection.send(session.endOfContent, on: descriptor)
                 case .wait(let deadline):
-                    if let limit = timeouts.limit(deadline) { BlockingConnection.wait(limit, on: descriptor) }
+                    if let limit = timeouts.limit(deadline) { BlockingConnection.setTimeout(limit, on: descriptor) }
                 case .finished(let result):
                     for (address, result) in zip(batch, result.recipients) { results[address] = result.outcome }
                     guard result.connectionUsable else { return results }

@@ -9,7 +9,7 @@ internal import SMTP
 struct SendmailSettings {
     /// The servers to submit to, in the order in which they are tried.
     private(set) var servers: [HostPort] = []
-    private(set) var spool = "/var/spool/baton"
+    private(set) var spoolDirectory = "/var/spool/baton"
     /// The domain that is appended to addresses without one.
     private(set) var domain = ""
     private(set) var aliasesFile = "/etc/aliases"
@@ -18,7 +18,7 @@ struct SendmailSettings {
     private(set) var error: String?
 
     init(path: String) {
-        let lines = optionalText(path).split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        let lines = readTextIfPresent(path).split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         for (index, line) in lines.enumerated() {
             let words = line.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace).map(String.init)
             guard let key = words.first else { continue }
@@ -31,7 +31,7 @@ struct SendmailSettings {
             let name = String(decoding: FileContent.read("/etc/mailname") ?? [], as: UTF8.self)
             domain = name.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ownHostName()
         }
-        aliases = SendmailAliases(optionalText(aliasesFile), domain: domain)
+        aliases = SendmailAliases(readTextIfPresent(aliasesFile), domain: domain)
     }
 
     /// Our name in EHLO and `Message-ID`, which must be ASCII.
@@ -41,7 +41,7 @@ struct SendmailSettings {
         address.isEmpty || address.utf8.contains(UInt8(ascii: "@")) ? address : "\(address)@\(domain)"
     }
 
-    func expand(_ address: String) -> SendmailAliases.Expansion { aliases.expand(address, readFile: Self.text) }
+    func expand(_ address: String) -> SendmailAliases.Expansion { aliases.expand(address, readFile: Self.readText) }
 
     /// Returns what is wrong with the setting, if anything.
     private mutating func set(_ key: String, to value: String) -> String? {
@@ -54,7 +54,7 @@ struct SendmailSettings {
                 return "expected a domain name, got \(value)"
             }
             domain = value
-        case "spool": spool = value
+        case "spool": spoolDirectory = value
         case "aliases": aliasesFile = value
         default: return "\(key) is not a known setting; expected server, spool, domain or aliases"
         }
@@ -62,18 +62,18 @@ struct SendmailSettings {
     }
 
     /// A missing file counts as empty.
-    private mutating func optionalText(_ path: String) -> String {
+    private mutating func readTextIfPresent(_ path: String) -> String {
         guard access(path, F_OK) == 0 || errno != ENOENT else { return "" }
         do {
-            return try Self.text(path)
+            return try Self.readText(path)
         } catch {
             self.error = self.error ?? error.text
             return ""
         }
     }
 
-    private static func text(_ path: String) throws(CommandFailure) -> String {
-        let bytes = try FileContent.require(path)
+    private static func readText(_ path: String) throws(CommandFailure) -> String {
+        let bytes = try FileContent.readOrThrow(path)
         guard !bytes.contains(0) else { throw CommandFailure("\(path): UTF-16 or binary data; save it as UTF-8") }
         return String(decoding: bytes.trimmingPrefix([0xef, 0xbb, 0xbf]), as: UTF8.self)
     }

@@ -11,7 +11,7 @@ struct SendmailSpool {
     struct Entry {
         let name: String
         let descriptor: Int32
-        let letter: SendmailLetter
+        let submission: SendmailSubmission
         let envelopeLength: Int
 
         var arrival: WallTime {
@@ -26,7 +26,7 @@ struct SendmailSpool {
     var directory: String
 
     /// Writes a file atomically and durably, and returns its name.
-    func add(_ letter: SendmailLetter) throws(CommandFailure) -> String {
+    func add(_ letter: SendmailSubmission) throws(CommandFailure) -> String {
         let suffix = letter.holdReason == nil ? "" : Self.heldSuffix
         let name = "\(Clock.wall().milliseconds)-\(String(randomBits(), radix: 16))\(suffix)"
         let file = try letter.envelopeLine() + [0x0a] + letter.content
@@ -44,10 +44,10 @@ struct SendmailSpool {
 
     /// Overwrites the recipients in place. That is not atomic, but needs no free space.
     func reduceRecipients(_ entry: Entry, to recipients: [String]) throws(CommandFailure) {
-        var letter = entry.letter
+        var letter = entry.submission
         letter.recipients = recipients
         var line = try letter.envelopeLine()
-        guard line.count <= entry.envelopeLength, recipients != entry.letter.recipients else { return }
+        guard line.count <= entry.envelopeLength, recipients != entry.submission.recipients else { return }
         line += repeatElement(0x20, count: entry.envelopeLength - line.count)
         guard pwrite(entry.descriptor, line, line.count, 0) == line.count, fsync(entry.descriptor) == 0 else {
             throw failure("\(directory)/\(entry.name)")
@@ -55,7 +55,7 @@ struct SendmailSpool {
     }
 
     private func failure(_ path: String) -> CommandFailure {
-        CommandFailure("\(path): \(String(cString: strerror(errno)))", code: EX_TEMPFAIL)
+        CommandFailure("\(path): \(String(cString: strerror(errno)))", exitStatus: EX_TEMPFAIL)
     }
 
     /// The names of the spooled messages, oldest first.
@@ -69,12 +69,12 @@ struct SendmailSpool {
         guard descriptor >= 0 else { return nil }
         var status = stat()
         if flock(descriptor, LOCK_EX | LOCK_NB) == 0, fstat(descriptor, &status) == 0, status.st_nlink == 1,
-            status.st_mode & S_IFMT == S_IFREG, status.st_size <= SendmailInput.maximumMessage + 65536,
+            status.st_mode & S_IFMT == S_IFREG, status.st_size <= SendmailInput.maximumMessageSize + 65536,
             let bytes = FileContent.read(descriptor),
-            let letter = SendmailLetter(file: bytes)
+            let letter = SendmailSubmission(file: bytes)
         {
             return Entry(
-                name: name, descriptor: descriptor, letter: letter,
+                name: name, descriptor: descriptor, submission: letter,
                 envelopeLength: bytes.count - letter.content.count - 1)
         }
         close(descriptor)

@@ -13,15 +13,15 @@ internal import Relay
 internal import SendingAPI
 
 /// `EX_CONFIG` of sysexits.h: systemd must not keep restarting a node that only the operator can fix.
-private let configurationError: Int32 = 78
+private let configurationErrorExitStatus: Int32 = 78
 
 /// Runs a node until it is stopped, and returns the exit status.
 func serve(configurationFile path: String) async throws -> Int32 {
     let reading = Configuration.load(path: path)
     for warning in reading.warnings { Output.error("baton: \(path): warning: \(warning)", level: .warning) }
     guard let configuration = reading.configuration else {
-        for error in reading.errors { Output.error("baton: \(path): \(error)") }
-        return configurationError
+        for error in reading.errors { Output.writeError("baton: \(path): \(error)") }
+        return configurationErrorExitStatus
     }
     // SQLite needs a temporary directory even if / is read-only. `setenv` is safe: no other thread reads the environment yet.
     if access("/tmp", W_OK) != 0 { setenv("SQLITE_TMPDIR", configuration.node.dataDirectory, 0) }
@@ -32,9 +32,9 @@ func serve(configurationFile path: String) async throws -> Int32 {
     do {
         runner = try NodeRunner(configuration, options: options)
     } catch let error as TLSConfigurationError {
-        throw CommandFailure("\(path): \(error)", code: configurationError)
-    } catch let error as DataDirectoryError where error.isConfiguration {
-        throw CommandFailure("\(error)", code: configurationError)
+        throw CommandFailure("\(path): \(error)", exitStatus: configurationErrorExitStatus)
+    } catch let error as DataDirectoryError where error.isConfigurationError {
+        throw CommandFailure("\(error)", exitStatus: configurationErrorExitStatus)
     } catch {
         throw CommandFailure("\(error)")
     }
@@ -52,26 +52,26 @@ func serve(configurationFile path: String) async throws -> Int32 {
             configuration, pipeline: runner.handle.pipeline, keys: runner.handle.keys,
             idempotencyLog: services.idempotencyLog, cluster: features.sending)
         tracking = try TrackingServer(configuration, broadcasts: features.broadcasts, services: services)
-        await JoinSettings.offer(path, services)
+        await JoinSettings.serveToJoiningHosts(path, services)
         // Start the admin server last: it serves `/readyz`, and a ready node must have bound all its listeners.
         admin = try await AdminServer(configuration, features: features)
     } catch {
         runner.kill()
         throw error
     }
-    if admin.localPath != configuration.adminSocketPath {
-        Output.error(
-            "baton: \(configuration.node.dataDirectory) is read-only, so no mail is accepted; for details, run: baton status --socket \(admin.localPath.shellQuoted)"
+    if admin.unixSocketPath != configuration.adminSocketPath {
+        Output.writeError(
+            "baton: \(configuration.node.dataDirectory) is read-only, so no mail is accepted; for details, run: baton status --socket \(admin.unixSocketPath.shellQuoted)"
         )
     }
     await runner.handle.watch(admin.clients + [sending.clients, feedback.clients, tracking.clients])
-    runner.handle.watchCertificates(with: [admin.remote, sending.server, feedback.server, tracking.server])
-    ServiceManager.link(adminSocket: admin.localPath)
-    ServiceManager.watch(runner.loop)
-    try await waitForTheEnd(
+    runner.handle.watchCertificates(with: [admin.tcpServer, sending.server, feedback.server, tracking.server])
+    ServiceManager.link(adminSocket: admin.unixSocketPath)
+    ServiceManager.startWatchdogHeartbeats(runner.loop)
+    try await runUntilShutdown(
         files, runner, Servers(admin: admin, feedback: feedback, sending: sending, tracking: tracking))
     // The admin API stays up during the drain, so that load balancers can see it. Process exit closes the socket.
-    unlink(admin.localPath)
+    unlink(admin.unixSocketPath)
     return 0
 }
 
@@ -83,7 +83,7 @@ private struct Servers {
 }
 
 /// Reloads on SIGHUP; returns once a TERM or INT has drained the node.
-private func waitForTheEnd(_ files: ConfigurationFiles, _ runner: NodeRunner, _ servers: Servers) async throws {
+private func runUntilShutdown(_ files: ConfigurationFiles, _ runner: NodeRunner, _ servers: Servers) async throws {
     let loop = runner.loop
     let handle = runner.handle
     await files.start { try await activate($0, isCheck: $1, handle, servers) }

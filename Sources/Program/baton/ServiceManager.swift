@@ -41,7 +41,7 @@ enum ServiceManager {
     }
 
     /// Sends heartbeats from the event loop, so that systemd restarts a node whose loop hangs.
-    static func watch(_ loop: Loop) {
+    static func startWatchdogHeartbeats(_ loop: Loop) {
         guard let time = Output.environment("WATCHDOG_USEC").flatMap(Int64.init), time > 0 else { return }
         loop.post { sendHeartbeats(on: $0, each: .microseconds(time) / 2) }
     }

@@ -6,7 +6,7 @@ internal import Glibc
 internal import Platform
 internal import Relay
 
-SystemAuthorities.export()
+SystemAuthorities.exportToEnvironment()
 
 // Block signals before any thread starts, because a thread without the mask would receive them. Only `serve` reads
 // signals.
@@ -20,11 +20,13 @@ signal(SIGPIPE, SIG_IGN)
 
 OpenFiles.raiseLimit()
 
-let words = Array(CommandLine.arguments.dropFirst())
+let commandLineArguments = Array(CommandLine.arguments.dropFirst())
 // The task is detached because an `await` here would put the main thread into `dispatch_main`. That waits with all
 // signals unblocked (`sigsuspend` with an empty set), so SIGTERM would kill the node without a drain.
 Task.detached {
-    let status = await Output.$columns.withValue(Output.terminalColumns) { await Baton.run(words, serve: serve) }
+    let status = await Output.$columns.withValue(Output.terminalColumns) {
+        await Baton.run(commandLineArguments, serve: serve)
+    }
     exit(status)
 }
 while true { pause() }

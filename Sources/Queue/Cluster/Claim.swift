@@ -33,10 +33,10 @@ struct Claim: Sendable {
     var askedAt: [ReplicaID: Instant] = [:]
     var grants: [ReplicaID: ClaimAnswers.Offer] = [:]
     /// For each other replica, until when its grant counts towards this node's lease if the claim succeeds.
-    var bound: [ReplicaID: Instant] = [:]
+    var grantValidUntil: [ReplicaID: Instant] = [:]
     /// What the *witnesses* report about their copies. These are nodes outside the known replica set that may have been
     /// added to it. Their answers do not count as grants.
-    var witnessed: [ReplicaID: ClaimAnswers.Offer] = [:]
+    var witnessOffers: [ReplicaID: ClaimAnswers.Offer] = [:]
     var witnessesAskedAt: Instant?
     /// For each replica that refused, the time until its current promise expires; zero if it refused for another reason.
     var refusals: [ReplicaID: Duration] = [:]
@@ -61,13 +61,13 @@ struct Claim: Sendable {
     }
 
     private func haveAnswered(_ witnesses: [ReplicaID]?) -> Bool {
-        witnesses?.allSatisfy { witnessed[$0] != nil || grants[$0] != nil } ?? false
+        witnesses?.allSatisfy { witnessOffers[$0] != nil || grants[$0] != nil } ?? false
     }
 
     /// Returns a witness whose copy is more up to date than every granting replica's. The claim then needs its grant too.
     func betterWitness(_ me: ReplicaID, _ settings: ClusterSettings) -> ReplicaID? {
-        guard let best = grants[best(me, settings)] else { return nil }
-        return witnessed.sorted { $0.key < $1.key }.first { replica, offer in
+        guard let best = grants[bestReplica(me, settings)] else { return nil }
+        return witnessOffers.sorted { $0.key < $1.key }.first { replica, offer in
             grants[replica] == nil && (offer.lastEpoch, offer.end) > (best.lastEpoch, best.end)
         }?.key
     }
@@ -75,7 +75,7 @@ struct Claim: Sendable {
     func isGranted(byAll set: [ReplicaID]) -> Bool { set.allSatisfy { grants[$0] != nil } }
 
     /// Returns the granting replica with the best copy: the highest (last epoch, end). This node wins a tie.
-    func best(_ me: ReplicaID, _ settings: ClusterSettings) -> ReplicaID {
+    func bestReplica(_ me: ReplicaID, _ settings: ClusterSettings) -> ReplicaID {
         guard !settings.has(.bestIgnored), var offer = grants[me] else { return me }
         var best = me
         for (replica, other) in grants.sorted(by: { $0.key < $1.key }) {

@@ -41,14 +41,14 @@ package struct BackOff: Hashable, Sendable {
 
     /// The delay after a probe was refused only because of a promise that expires in `expiresIn`: 25, 50, 100 ms …, but
     /// not much beyond that expiry.
-    package mutating func promiseEndsSoon(in expiresIn: Duration) -> Duration {
+    package mutating func nextDelayForPromiseEnding(in expiresIn: Duration) -> Duration {
         defer { failures += 1 }
         let step = ClusterSettings.firstRetry * (1 << min(failures, 6))
         return min(step, max(expiresIn, ClusterSettings.firstRetry))
     }
 
     /// The delay after any other failure: exponential backoff with jitter. `chance` is a random fraction from 0 to 1.
-    package mutating func failed(chance: Double) -> Duration {
+    package mutating func nextDelayAfterFailure(chance: Double) -> Duration {
         defer { failures += 1 }
         let step = min(ClusterSettings.firstRetry * (1 << min(failures + 1, 8)), ClusterSettings.maximumBackOff)
         return step / 2 + .nanoseconds(Int64(Double(step.nanoseconds) * chance))

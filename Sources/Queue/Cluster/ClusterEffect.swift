@@ -15,13 +15,13 @@ package enum ClusterEffect: Sendable {
     /// Frames from another node were added to the local copy. `Node` updates its message index from them.
     case replicated(JournalID, offset: UInt64, [UInt8], [FrameSummary])
     /// The local copy was truncated at this offset.
-    case unwound(JournalID, to: UInt64)
+    case truncated(JournalID, to: UInt64)
     /// The journal is retired, and a tombstone has replaced the local copy.
     case retired(JournalID)
     indirect case lateOutcome(LateOutcome)
     /// The last known process of this peer, and every earlier one, is proved dead.
     case died(ReplicaID)
-    /// This node's disk was reverted: `witness` has seen a later state of it. `Node` must call `dateRevert`.
+    /// This node's disk was reverted: `witness` has seen a later state of it. `Node` must call `recordRevertTime`.
     case reverted(witness: ReplicaID)
     indirect case asked(ReplicaID, Ask)
     indirect case answered(ReplicaID, Answer)
@@ -35,9 +35,9 @@ package enum ClusterRequest: Sendable {
     case disk(DiskRequest)
 
     /// Makes a test connection to the peer's listener, to see whether its process is dead. Answered by `.knocked`.
-    case knock(ReplicaID)
+    case probePort(ReplicaID)
     /// A peer's disk was seen for the first time. The host persists the disk's id, so that new journals can use it as a replica.
-    case met(ReplicaID)
+    case rememberPeerDisk(ReplicaID)
 
     /// Continuing would violate an invariant. The process must exit with this message.
     case stop(String)
@@ -71,9 +71,9 @@ package struct ClusterTurn: Sendable {
     /// Journals in which this disk has just voted with a copy that no owner has confirmed since this process started.
     var uncheckedVotes: [JournalID] = []
 
-    mutating func send(_ message: Message, to peer: ReplicaID) { ask(.send(peer, message)) }
+    mutating func send(_ message: Message, to peer: ReplicaID) { addRequest(.send(peer, message)) }
 
-    mutating func ask(_ request: ClusterRequest) { effects.append(.request(request)) }
+    mutating func addRequest(_ request: ClusterRequest) { effects.append(.request(request)) }
 
-    mutating func ask(disk request: DiskRequest) { ask(.disk(request)) }
+    mutating func addRequest(disk request: DiskRequest) { addRequest(.disk(request)) }
 }

@@ -3,10 +3,10 @@ package import Primitives
 /// An input of `ClusterNode.handle`. The caller reads the clock after the event has occurred.
 package enum ClusterEvent: Sendable {
     // Network events. A peer is a (node, disk id) pair; the transport never substitutes another disk of that node.
-    /// A peer has connected, and `Acquaintances` accepted its `Hello`.
+    /// A peer has connected, and `HelloValidator` accepted its `Hello`.
     case greeted(ReplicaID, incarnation: UInt64)
     case disconnected(ReplicaID, ProcessWatch.End)
-    case knocked(ReplicaID, ProcessWatch.Knock)
+    case portProbed(ReplicaID, ProcessWatch.PortProbeResult)
     /// A message arrived from the peer process whose `Hello` carried this incarnation.
     case received(Message, from: ReplicaID, incarnation: UInt64)
     /// A peer's `Hello` shows that a higher cluster version is active there than on this node (`VersionGate`).
@@ -32,11 +32,11 @@ package enum ClusterEvent: Sendable {
     /// Sets the lease duration of future claims, and whether a proved process death ends a promise at once.
     case failover(lease: Duration, isFast: Bool)
     /// Declares these disks of a journal permanently lost. The remaining copies continue, however few they are.
-    case giveUp(JournalID, Set<ReplicaID>)
+    case abandonDisks(JournalID, Set<ReplicaID>)
     /// Gives up ownership of the journal and sends `Release` to its replicas.
     case release(JournalID)
     /// Sends the replicas a final outcome that this node learned after it lost the journal.
-    case tellLateOutcome(LateOutcome)
+    case broadcastLateOutcome(LateOutcome)
     /// Enables or disables claims. A node does not claim while it is stopping or its disk is failing.
     case mayClaim(Bool)
 

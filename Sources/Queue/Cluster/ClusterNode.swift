@@ -14,18 +14,18 @@ package struct ClusterNode: Sendable {
     package internal(set) var gossip: Gossip
     package internal(set) var lateOutcomes = LateOutcomes()
     /// Every (node, disk id) that this node has met. The host persists the set.
-    package internal(set) var acquainted: Set<ReplicaID> = []
+    package internal(set) var knownDisks: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, by node name. New journals use only these disks.
     private(set) var currentDisks: [String: ReplicaID] = [:]
 
     var burials: [JournalID: Burial] = [:]
     var recentlyBuried = RecentlyBuried()
-    var watches: [ReplicaID: ProcessWatch] = [:]
+    var processWatches: [ReplicaID: ProcessWatch] = [:]
     /// For each peer, the epoch that each journal had promised to that peer when the test connection to the peer began.
     var promisedAtPortProbe: [ReplicaID: [JournalID: UInt64]] = [:]
     var incarnations: [ReplicaID: UInt64] = [:]
     /// Nil until the stored progress is recovered.
-    var reverts: RevertWatch?
+    var revertWatch: RevertWatch?
     var nextHeartbeat: Instant
     /// The last tick that checked the timers of all journals (`sweepInterval`).
     package internal(set) var sweptAt: Instant
@@ -56,14 +56,14 @@ package struct ClusterNode: Sendable {
     }
 
     package mutating func recover(acquainted: some Sequence<ReplicaID>) {
-        for disk in acquainted where disk != me { meet(disk) }
+        for disk in acquainted where disk != me { registerDisk(disk) }
     }
 
     /// Records a peer's disk. Returns true if the disk was unknown.
     @discardableResult
-    mutating func meet(_ disk: ReplicaID) -> Bool {
+    mutating func registerDisk(_ disk: ReplicaID) -> Bool {
         if disk.node != me.node { currentDisks[disk.node] = disk }
-        return acquainted.insert(disk).inserted
+        return knownDisks.insert(disk).inserted
     }
 
     /// The most recently seen disk of each other node.
@@ -93,7 +93,7 @@ package struct ClusterNode: Sendable {
     }
 
     /// Publishes a gossip record about this node.
-    package mutating func describe(_ key: String, _ value: [UInt8]) { gossip.set(key, to: value) }
+    package mutating func publishGossip(_ key: String, _ value: [UInt8]) { gossip.set(key, to: value) }
 
     package mutating func adapt(to disks: DiskConditions) { settings.disks = disks }
 
@@ -115,11 +115,11 @@ package struct ClusterNode: Sendable {
     /// Forgets a disk that the operator declared lost. New journals do not use it, and tombstones stop waiting for it.
     package mutating func forget(_ disk: ReplicaID, at now: Instant) -> [ClusterEffect] {
         var turn = ClusterTurn(now: now, settings: settings)
-        acquainted.remove(disk)
+        knownDisks.remove(disk)
         if currentDisks[disk.node] == disk { currentDisks[disk.node] = nil }
         gossip.forget(disk)
-        watches[disk] = nil
-        reverts?.progress.peers[disk] = nil
+        processWatches[disk] = nil
+        revertWatch?.progress.peers[disk] = nil
         for journal in tombstones.keys.sorted() { tombstoneAnswered(journal, by: disk, &turn) }
         return turn.effects
     }
@@ -143,24 +143,24 @@ package struct ClusterNode: Sendable {
     package mutating func handle(_ event: ClusterEvent, at now: Instant) -> [ClusterEffect] {
         var turn = ClusterTurn(now: now, settings: settings)
         switch event {
-        case .greeted(let peer, let incarnation): greeted(peer, incarnation, &turn)
-        case .disconnected(let peer, let end): disconnected(peer, end, &turn)
-        case .knocked(let peer, let result):
-            let verdict = watches[peer]?.knocked(result, at: now) ?? .nothing
+        case .greeted(let peer, let incarnation): handleHello(peer, incarnation, &turn)
+        case .disconnected(let peer, let end): handleDisconnect(peer, end, &turn)
+        case .portProbed(let peer, let result):
+            let verdict = processWatches[peer]?.handlePortProbeResult(result, at: now) ?? .nothing
             act(on: verdict, about: peer, &turn)
         case .received(let message, let sender, let incarnation):
             guard sender != me, incarnation >= incarnations[sender] ?? 0 else { break }
             // While this disk is stalled, drop messages that need it, or their disk requests would pile up in memory.
             if !settings.disks.stalled.isEmpty, settings.disks.stalled.contains(me), message.needsDisk { break }
             recordContact(at: now)
-            if waitEnd(at: now) != nil, mayDestroyCopy(message) { break }
-            received(message, from: sender, incarnation: incarnation, &turn)
+            if reportWaitEnd(at: now) != nil, mayDestroyCopy(message) { break }
+            handleMessage(message, from: sender, incarnation: incarnation, &turn)
         case .progressStored: progressStored(at: now)
-        case .stored(let journal, let mark): stored(journal, through: mark, &turn)
+        case .stored(let journal, let mark): handleStored(journal, through: mark, &turn)
         case .read(let request, let bytes):
             switch request.purpose {
-            case .append(let peer): journals[request.journal]?.appendRead(request, bytes, to: peer, &turn)
-            case .fetch(let peer): journals[request.journal]?.fetchRead(request, bytes, by: peer, &turn)
+            case .append(let peer): journals[request.journal]?.handleReadForAppend(request, bytes, to: peer, &turn)
+            case .fetch(let peer): journals[request.journal]?.handleReadForFetch(request, bytes, by: peer, &turn)
             }
         case .open(let journal, let replicas): open(journal, replicas, &turn)
         case .append(let journal, let bytes, let hasClusterFrames):
@@ -175,9 +175,9 @@ package struct ClusterNode: Sendable {
             settings.change(lease: lease)
             nextHeartbeat = min(nextHeartbeat, now + settings.heartbeatInterval)
             settings.isFastFailover = isFast
-        case .giveUp(let journal, let disks): journals[journal]?.abandonedDisks = disks
+        case .abandonDisks(let journal, let disks): journals[journal]?.abandonedDisks = disks
         case .release(let journal): journals[journal]?.release(&turn)
-        case .tellLateOutcome(let outcome): broadcast(outcome, &turn)
+        case .broadcastLateOutcome(let outcome): broadcast(outcome, &turn)
         case .mayClaim(let may): mayClaim = may
         // `Node` handles this event.
         case .versionActive: break
@@ -191,15 +191,15 @@ package struct ClusterNode: Sendable {
         precondition(journals[journal] == nil && replicas.contains(me) && Set(replicas).count == replicas.count)
         var replica = Replica(
             journal: journal, me: me, copy: JournalCopy(), promise: nil, settings: settings, at: turn.now)
-        replica.opening = replicas
+        replica.initialReplicas = replicas
         replica.startClaim(probesFirst: false, &turn)
         journals[journal] = replica
     }
 
-    private mutating func stored(_ journal: JournalID, through mark: DiskMark, _ turn: inout ClusterTurn) {
-        reverts?.hasWritten = true
+    private mutating func handleStored(_ journal: JournalID, through mark: DiskMark, _ turn: inout ClusterTurn) {
+        revertWatch?.hasWritten = true
         if burials[journal] != nil { return burialStored(journal, through: mark, &turn) }
-        journals[journal]?.stored(through: mark, &turn)
+        journals[journal]?.handleStored(through: mark, &turn)
         buryIfRetired(journal, &turn)
     }
 

@@ -6,7 +6,7 @@ struct Burial: Sendable {
     /// The burial is complete when the disk has synced up to this mark.
     var mark: DiskMark
     /// The peers that get a `Buried` reply when the burial is complete.
-    var askers: Set<ReplicaID> = []
+    var peersAwaitingReply: Set<ReplicaID> = []
 }
 
 /// Deletion of retired journals (`protocol.md`, 'Retire'). To *bury* a copy is to replace it with a tombstone.
@@ -34,11 +34,11 @@ extension ClusterNode {
         bury(journal, disks: [], for: nil, &turn)
     }
 
-    mutating func askedToBury(
+    mutating func handleBuryRequest(
         _ journal: JournalID, _ disks: [ReplicaID], by sender: ReplicaID, _ turn: inout ClusterTurn
     ) {
         if burials[journal] != nil {
-            burials[journal]?.askers.insert(sender)
+            burials[journal]?.peersAwaitingReply.insert(sender)
         } else if journals[journal] != nil {
             bury(journal, disks: disks, for: sender, &turn)
         } else {
@@ -51,7 +51,7 @@ extension ClusterNode {
     }
 
     /// Handles `Buried`. The sender has or had a tombstone, which proves that all messages of the journal are finished.
-    mutating func heardBuried(_ journal: JournalID, from sender: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleBuried(_ journal: JournalID, from sender: ReplicaID, _ turn: inout ClusterTurn) {
         if tombstones[journal] != nil { return tombstoneAnswered(journal, by: sender, &turn) }
         guard journals[journal].map({ $0.replicas.contains(sender) || $0.isOutsideReplicaSet }) ?? false else { return }
         bury(journal, disks: [], for: nil, &turn)
@@ -66,7 +66,7 @@ extension ClusterNode {
         let everyone = replica.copy.everyReplica.union(replica.replicas).union(disks).union(otherNodes)
         let tombstone = Tombstone(journal: journal, disks: everyone, me: me)
         let mark = replica.writeTombstone(tombstone, &turn)
-        burials[journal] = Burial(tombstone: tombstone, mark: mark, askers: asker.map { [$0] } ?? [])
+        burials[journal] = Burial(tombstone: tombstone, mark: mark, peersAwaitingReply: asker.map { [$0] } ?? [])
         lateOutcomes.drop(journal)
     }
 
@@ -74,14 +74,14 @@ extension ClusterNode {
         guard let burial = burials[journal], mark >= burial.mark else { return }
         burials[journal] = nil
         turn.effects.append(.retired(journal))
-        for asker in burial.askers.sorted() { turn.send(.buried(journal), to: asker) }
+        for asker in burial.peersAwaitingReply.sorted() { turn.send(.buried(journal), to: asker) }
         tombstones[journal] = burial.tombstone
         forgetIfSettled(journal, &turn)
-        ask(about: journal, &turn)
+        sendBuryRequests(about: journal, &turn)
     }
 
     mutating func tombstoneAnswered(_ journal: JournalID, by disk: ReplicaID, _ turn: inout ClusterTurn) {
-        tombstones[journal]?.answered(by: disk)
+        tombstones[journal]?.recordAcknowledgement(by: disk)
         forgetIfSettled(journal, &turn)
     }
 
@@ -89,20 +89,20 @@ extension ClusterNode {
         guard tombstones[journal]?.isSettled == true else { return }
         tombstones[journal] = nil
         recentlyBuried.insert(journal)
-        turn.ask(disk: .forgetTombstone(journal))
+        turn.addRequest(disk: .forgetTombstone(journal))
     }
 
-    mutating func askAboutTombstones(_ turn: inout ClusterTurn) {
+    mutating func resendBuryRequests(_ turn: inout ClusterTurn) {
         for (journal, tombstone) in tombstones.sorted(by: { $0.key < $1.key }) {
             guard tombstone.askedAt.map({ turn.now - $0 >= settings.lease }) ?? true else { continue }
-            ask(about: journal, &turn)
+            sendBuryRequests(about: journal, &turn)
         }
     }
 
-    private mutating func ask(about journal: JournalID, _ turn: inout ClusterTurn) {
+    private mutating func sendBuryRequests(about journal: JournalID, _ turn: inout ClusterTurn) {
         guard let tombstone = tombstones[journal] else { return }
         tombstones[journal]?.askedAt = turn.now
-        for disk in tombstone.waiting.sorted() {
+        for disk in tombstone.unacknowledgedDisks.sorted() {
             turn.send(.bury(journal, tombstone.disks.sorted()), to: disk)
         }
     }

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// Dispatches peer messages to the journals' replicas, and answers for journals that this node has no copy of.
 extension ClusterNode {
-    mutating func received(
+    mutating func handleMessage(
         _ message: Message, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
         switch message {
@@ -11,31 +11,31 @@ extension ClusterNode {
         case .append(let append):
             guard acceptsFrames(append.journal, sender, &turn) else { return }
             ensureReplica(append.journal, &turn)
-            journals[append.journal]?.appended(append, from: sender, incarnation: incarnation, &turn)
+            journals[append.journal]?.handleAppend(append, from: sender, incarnation: incarnation, &turn)
         case .durable(let durable):
-            journals[durable.journal]?.durable(durable, from: sender, &turn)
+            journals[durable.journal]?.handleDurable(durable, from: sender, &turn)
             buryIfRetired(durable.journal, &turn)
         case .mismatch(let mismatch):
-            journals[mismatch.journal]?.appendMismatch(mismatch, from: sender, &turn)
-            journals[mismatch.journal]?.fetchMismatch(mismatch, from: sender, &turn)
-        case .fenced(let fenced): journals[fenced.journal]?.fenced(fenced.epoch, by: fenced.promised, &turn)
-        case .probe(let request): probed(request, by: sender, &turn)
-        case .claim(let request): claimed(request, by: sender, incarnation: incarnation, &turn)
+            journals[mismatch.journal]?.handleAppendMismatch(mismatch, from: sender, &turn)
+            journals[mismatch.journal]?.handleFetchMismatch(mismatch, from: sender, &turn)
+        case .fenced(let fenced): journals[fenced.journal]?.handleFenced(fenced.epoch, by: fenced.promised, &turn)
+        case .probe(let request): handleProbe(request, by: sender, &turn)
+        case .claim(let request): handleClaim(request, by: sender, incarnation: incarnation, &turn)
         case .claimAnswers(let answers):
             for item in answers.items {
                 if case .buried(let journal) = item {
-                    heardBuried(journal, from: sender, &turn)
+                    handleBuried(journal, from: sender, &turn)
                 } else {
-                    journals[item.journal]?.answered(item, sentAt: answers.sentAt, by: sender, &turn)
+                    journals[item.journal]?.handleClaimAnswer(item, sentAt: answers.sentAt, by: sender, &turn)
                     buryIfRetired(item.journal, &turn)
                 }
             }
-        case .fetch(let fetch): journals[fetch.journal]?.fetching(fetch, by: sender, &turn)
-        case .fetched(let fetched): journals[fetched.journal]?.fetched(fetched, from: sender, &turn)
+        case .fetch(let fetch): journals[fetch.journal]?.handleFetch(fetch, by: sender, &turn)
+        case .fetched(let fetched): journals[fetched.journal]?.handleFetched(fetched, from: sender, &turn)
         case .release(let epochs):
-            for item in epochs { journals[item.journal]?.released(item.epoch, by: sender, &turn) }
-        case .bury(let journal, let disks): askedToBury(journal, disks, by: sender, &turn)
-        case .buried(let journal): heardBuried(journal, from: sender, &turn)
+            for item in epochs { journals[item.journal]?.handleRelease(item.epoch, by: sender, &turn) }
+        case .bury(let journal, let disks): handleBuryRequest(journal, disks, by: sender, &turn)
+        case .buried(let journal): handleBuried(journal, from: sender, &turn)
         case .lateOutcome(let outcome):
             if journals[outcome.journal] != nil, lateOutcomes.keep(outcome) {
                 turn.effects.append(.lateOutcome(outcome))
@@ -66,11 +66,11 @@ extension ClusterNode {
 
     /// Refuses to vote while a peer may still report a revert of this disk. New journals are exempt: they have no frames to lose.
     private func refusalWhileWaiting(_ item: ClaimRequest.Item, at now: Instant) -> ClaimAnswers.Item? {
-        guard !item.isOpening, let end = waitEnd(at: now) else { return nil }
+        guard !item.isOpening, let end = reportWaitEnd(at: now) else { return nil }
         return .refused(item.journal, epoch: item.epoch, promised: 0, expiresIn: end - now)
     }
 
-    private mutating func probed(_ request: ClaimRequest, by sender: ReplicaID, _ turn: inout ClusterTurn) {
+    private mutating func handleProbe(_ request: ClaimRequest, by sender: ReplicaID, _ turn: inout ClusterTurn) {
         var items: [ClaimAnswers.Item] = []
         for item in request.items where burials[item.journal] == nil {
             if isBuried(item.journal) {
@@ -82,19 +82,19 @@ extension ClusterNode {
                 continue
             }
             ensureReplica(item.journal, &turn)
-            guard let answer = journals[item.journal]?.probed(item, by: sender, &turn) else { continue }
+            guard let answer = journals[item.journal]?.handleProbe(item, by: sender, &turn) else { continue }
             items.append(answer)
             // The claimant has lost contact with the owner. If this node's connection to the owner has ended too, test again
             // whether the owner's process is dead.
             if case .refused = answer, let owner = journals[item.journal]?.promise?.owner, owner != me {
-                let verdict = watches[owner]?.asked(at: turn.now) ?? .nothing
+                let verdict = processWatches[owner]?.retryPortProbe(at: turn.now) ?? .nothing
                 act(on: verdict, about: owner, &turn)
             }
         }
         turn.send(.claimAnswers(ClaimAnswers(sentAt: request.sentAt, items: items)), to: sender)
     }
 
-    private mutating func claimed(
+    private mutating func handleClaim(
         _ request: ClaimRequest, by sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
         for item in request.items where burials[item.journal] == nil {
@@ -103,7 +103,7 @@ extension ClusterNode {
                 continue
             }
             ensureReplica(item.journal, isOpening: item.isOpening, &turn)
-            journals[item.journal]?.claimed(
+            journals[item.journal]?.handleClaim(
                 item, sentAt: request.sentAt, by: sender, incarnation: incarnation, &turn)
         }
     }
@@ -116,7 +116,7 @@ extension ClaimRequest.Item {
 extension ClaimAnswers.Item {
     var journal: JournalID {
         switch self {
-        case .would(let offer), .granted(let offer): offer.journal
+        case .wouldGrant(let offer), .granted(let offer): offer.journal
         case .refused(let journal, _, _, _), .buried(let journal): journal
         }
     }

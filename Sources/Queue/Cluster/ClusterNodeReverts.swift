@@ -14,15 +14,15 @@ struct RevertWatch: Sendable {
     var hasWritten = false
 
     /// Peers that have recorded a progress mark of this process, which shows that they found no unrepaired revert of this disk.
-    var confirmed: Set<String> = []
+    var confirmingPeers: Set<String> = []
     /// For each reverted peer, the progress mark that its disk lost. An entry means that `rescueCopy` has run for that revert.
-    var rescued: [ReplicaID: ProgressMark] = [:]
+    var rescuedRevertMarks: [ReplicaID: ProgressMark] = [:]
     /// For each peer, the local journals that its last progress report listed as unknown.
-    var unknownTo: [String: Set<JournalID>] = [:]
+    var unknownJournalsByPeer: [String: Set<JournalID>] = [:]
 
-    /// The peers whose progress reports this node awaits after starting or being isolated. It gives up at the end of `wait`.
-    var unheard: Set<String> = []
-    var wait: Range<Instant>
+    /// The peers whose progress reports this node awaits after starting or being isolated. It gives up at the end of `reportWaitPeriod`.
+    var awaitedPeers: Set<String> = []
+    var reportWaitPeriod: Range<Instant>
     var lastContact: Instant
 }
 
@@ -35,42 +35,43 @@ extension ClusterNode {
     package mutating func recover(_ stored: DiskProgress, previousIncarnation: UInt64, at now: Instant) {
         var progress = stored
         progress.beginRun(settings.incarnation, after: previousIncarnation)
-        reverts = RevertWatch(
-            progress: progress, announced: stored.runs, stored: stored, nextStore: now, wait: now..<now,
+        revertWatch = RevertWatch(
+            progress: progress, announced: stored.runs, stored: stored, nextStore: now, reportWaitPeriod: now..<now,
             lastContact: now)
-        beginWait(at: now)
+        beginWaitingForReports(at: now)
     }
 
     /// Records when a revert was detected (the effect `reverted`). `ClusterNode` cannot read the wall clock itself.
-    package mutating func dateRevert(_ time: WallTime) { reverts?.progress.revertedAt = time }
+    package mutating func recordRevertTime(_ time: WallTime) { revertWatch?.progress.revertedAt = time }
 
     /// Whether the journal is older than this disk's last revert, which may therefore have deleted the local copy.
     func mayHaveLost(_ journal: JournalID) -> Bool {
-        guard let time = reverts?.progress.revertedAt, !settings.has(.revertedJournalUnknown) else { return false }
+        guard let time = revertWatch?.progress.revertedAt, !settings.has(.revertedJournalUnknown) else { return false }
         return journal.ulid.time < time || journal.ulid.time.agrees(with: time)
     }
 
     // MARK: Waiting for witnesses
 
     /// The end of the wait for absent peers' reports; nil if the node is not waiting.
-    func waitEnd(at now: Instant) -> Instant? {
-        guard reverts?.unheard.isEmpty == false, let end = reverts?.wait.upperBound, now < end else { return nil }
+    func reportWaitEnd(at now: Instant) -> Instant? {
+        guard revertWatch?.awaitedPeers.isEmpty == false, let end = revertWatch?.reportWaitPeriod.upperBound, now < end
+        else { return nil }
         return end
     }
 
-    private mutating func beginWait(at now: Instant) {
+    private mutating func beginWaitingForReports(at now: Instant) {
         guard !settings.has(.noWitnessWait) else { return }
         let (nodes, end) = (Set(currentDisks.keys), now + min(settings.lease, .seconds(2)))
-        reverts?.unheard = nodes
-        reverts?.wait = now..<end
+        revertWatch?.awaitedPeers = nodes
+        revertWatch?.reportWaitPeriod = now..<end
         nextHeartbeat = now
     }
 
     /// Call this before any peer event. After a lease without contact a disk may have been reverted, so it awaits reports again.
     mutating func recordContact(at now: Instant) {
-        guard let last = reverts?.lastContact else { return }
-        reverts?.lastContact = now
-        if now - last > settings.lease { beginWait(at: now) }
+        guard let last = revertWatch?.lastContact else { return }
+        revertWatch?.lastContact = now
+        if now - last > settings.lease { beginWaitingForReports(at: now) }
     }
 
     /// Whether the peer message could truncate or delete a local copy. That must wait until the disks are checked for reverts.
@@ -87,52 +88,56 @@ extension ClusterNode {
 
     // MARK: Reports
 
-    func progressReport(for peer: ReplicaID, answering pulse: Pulse) -> ProgressReport? {
-        guard let reverts else { return nil }
-        let isConfirmed = reverts.confirmed.contains(peer.node)
+    func progressReport(for peer: ReplicaID, answering pulse: Heartbeat) -> ProgressReport? {
+        guard let revertWatch else { return nil }
+        let isConfirmed = revertWatch.confirmingPeers.contains(peer.node)
         return ProgressReport(
-            runs: isConfirmed ? reverts.announced.suffix(1) : reverts.announced, lost: reverts.stored.lost,
-            uncheckedVotes: isConfirmed ? [] : reverts.progress.uncheckedVotes.sorted(),
-            seen: reverts.progress.peers[peer] ?? .zero,
-            unknown: pulse.renewals.filter { $0.epoch == 0 && journals[$0.journal]?.isBlank ?? true }.map(\.journal))
+            runs: isConfirmed ? revertWatch.announced.suffix(1) : revertWatch.announced,
+            highestLostMark: revertWatch.stored.highestLostMark,
+            uncheckedVotes: isConfirmed ? [] : revertWatch.progress.uncheckedVotes.sorted(),
+            lastSeenReceiverMark: revertWatch.progress.peers[peer] ?? .zero,
+            unknownJournals: pulse.renewals.filter { $0.epoch == 0 && journals[$0.journal]?.isBlank ?? true }.map(
+                \.journal))
     }
 
     /// Checks both nodes' disks for reverts. `report` is nil if the peer runs an older release.
     mutating func handle(
         _ report: ProgressReport?, from peer: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
-        guard reverts != nil else { return }
-        reverts?.unheard.remove(peer.node)
+        guard revertWatch != nil else { return }
+        revertWatch?.awaitedPeers.remove(peer.node)
         if let report {
-            checkOwnDisk(against: report.seen, of: peer, &turn)
+            checkOwnDisk(against: report.lastSeenReceiverMark, of: peer, &turn)
             checkDisk(of: peer, incarnation: incarnation, report, &turn)
-            buryForgotten(report.unknown, reportedBy: peer, &turn)
+            buryForgotten(report.unknownJournals, reportedBy: peer, &turn)
         }
-        guard report.map({ $0.seen.incarnation == settings.incarnation }) ?? true else { return }
-        reverts?.confirmed.insert(peer.node)
-        if isConfirmedByAll { reverts?.progress.uncheckedVotes = [] }
+        guard report.map({ $0.lastSeenReceiverMark.incarnation == settings.incarnation }) ?? true else { return }
+        revertWatch?.confirmingPeers.insert(peer.node)
+        if isConfirmedByAll { revertWatch?.progress.uncheckedVotes = [] }
     }
 
-    private var isConfirmedByAll: Bool { reverts?.confirmed.isSuperset(of: currentDisks.keys) ?? true }
+    private var isConfirmedByAll: Bool { revertWatch?.confirmingPeers.isSuperset(of: currentDisks.keys) ?? true }
 
     mutating func recordVotes(in voted: [JournalID]) {
-        guard !isConfirmedByAll, let lost = reverts?.progress.lost, let count = reverts?.progress.uncheckedVotes.count
+        guard !isConfirmedByAll, let lost = revertWatch?.progress.highestLostMark,
+            let count = revertWatch?.progress.uncheckedVotes.count
         else {
             return
         }
-        let votes = voted.map { UncheckedVote(journal: $0, incarnation: settings.incarnation, lost: lost) }
-        reverts?.progress.uncheckedVotes.formUnion(votes.prefix(max(0, DiskProgress.maximumVotes - count)))
+        let votes = voted.map { UncheckedVote(journal: $0, incarnation: settings.incarnation, highestLostMark: lost) }
+        revertWatch?.progress.uncheckedVotes.formUnion(votes.prefix(max(0, DiskProgress.maximumVotes - count)))
     }
 
     private mutating func checkOwnDisk(against seen: ProgressMark, of witness: ReplicaID, _ turn: inout ClusterTurn) {
-        guard let progress = reverts?.progress, !progress.runs.reach(seen), seen > progress.lost else { return }
+        guard let progress = revertWatch?.progress, !progress.runs.includes(seen), seen > progress.highestLostMark
+        else { return }
         guard seen.incarnation != settings.incarnation else {
-            return turn.ask(
+            return turn.addRequest(
                 .stop("node \(witness.node) has seen a later state of this process: a snapshot was resumed"))
         }
-        reverts?.progress.lost = seen
+        revertWatch?.progress.highestLostMark = seen
         // Store `lost` only after the copies are marked as damaged: once `lost` is announced, the witness stops its reports.
-        reverts?.nextStore = turn.now + RevertWatch.storeInterval
+        revertWatch?.nextStore = turn.now + RevertWatch.storeInterval
         turn.effects.append(.reverted(witness: witness))
         guard !settings.has(.revertedVotes) else { return }
         for journal in journals.keys { journals[journal]?.distrustCopy(&turn) }
@@ -141,26 +146,26 @@ extension ClusterNode {
     private mutating func checkDisk(
         of peer: ReplicaID, incarnation: UInt64, _ report: ProgressReport, _ turn: inout ClusterTurn
     ) {
-        guard let latest = report.runs.last, let since = reverts?.wait.lowerBound else { return }
-        let seen = reverts?.progress.peers[peer] ?? .zero
+        guard let latest = report.runs.last, let since = revertWatch?.reportWaitPeriod.lowerBound else { return }
+        let seen = revertWatch?.progress.peers[peer] ?? .zero
         // A lower mark from the same process indicates a delayed message, not a revert.
-        if seen.incarnation != incarnation, !report.runs.reach(seen) {
-            if reverts?.rescued.updateValue(seen, forKey: peer) != seen {
+        if seen.incarnation != incarnation, !report.runs.includes(seen) {
+            if revertWatch?.rescuedRevertMarks.updateValue(seen, forKey: peer) != seen {
                 for journal in report.journalsVotedIn(after: seen) {
                     journals[journal]?.rescueCopy(unlessCaughtUpSince: since, &turn)
                 }
             }
-            guard seen <= report.lost else { return }
+            guard seen <= report.highestLostMark else { return }
         }
-        reverts?.progress.peers[peer] = max(seen, latest)
+        revertWatch?.progress.peers[peer] = max(seen, latest)
     }
 
     /// Buries journals that a revert restored and that no peer knows. A claim cannot bury them all: a joining disk never claims.
     private mutating func buryForgotten(_ unknown: [JournalID], reportedBy peer: ReplicaID, _ turn: inout ClusterTurn) {
         let candidates = unknown.filter(mayHaveLost)
-        reverts?.unknownTo[peer.node] = Set(candidates)
+        revertWatch?.unknownJournalsByPeer[peer.node] = Set(candidates)
         for journal in candidates
-        where currentDisks.keys.allSatisfy({ reverts?.unknownTo[$0]?.contains(journal) == true }) {
+        where currentDisks.keys.allSatisfy({ revertWatch?.unknownJournalsByPeer[$0]?.contains(journal) == true }) {
             guard journals[journal]?.isOutdated == true else { continue }
             journals[journal]?.markObsolete(rescuing: true, &turn)
             buryIfRetired(journal, &turn)
@@ -170,53 +175,54 @@ extension ClusterNode {
     // MARK: Storing
 
     mutating func storeProgressIfDue(_ turn: inout ClusterTurn) {
-        guard var watch = reverts, !currentDisks.isEmpty, watch.storingSince == nil, turn.now >= watch.nextStore else {
+        guard var watch = revertWatch, !currentDisks.isEmpty, watch.storingSince == nil, turn.now >= watch.nextStore
+        else {
             return
         }
         if watch.hasWritten { watch.progress.runs[watch.progress.runs.count - 1].step += 1 }
         guard watch.progress != watch.stored else { return }
         (watch.stored, watch.storingSince, watch.hasWritten) = (watch.progress, turn.now, false)
-        reverts = watch
-        turn.ask(disk: .storeProgress(watch.progress))
+        revertWatch = watch
+        turn.addRequest(disk: .storeProgress(watch.progress))
     }
 
     mutating func progressStored(at now: Instant) {
-        guard var watch = reverts, let since = watch.storingSince.take() else { return }
+        guard var watch = revertWatch, let since = watch.storingSince.take() else { return }
         watch.announced = watch.stored.runs
         // Store less often on a slow disk, to leave it time for mail. Longer intervals let more reverts go undetected.
         watch.nextStore = max(watch.nextStore, since + max(RevertWatch.storeInterval, (now - since) * 4))
-        reverts = watch
+        revertWatch = watch
     }
 }
 
 extension Replica {
-    fileprivate var isBlank: Bool { copy.isEmpty && opening == nil }
+    fileprivate var isBlank: Bool { copy.isEmpty && initialReplicas == nil }
     /// Whether the copy may have lost frames, and no owner has confirmed it since this process started.
     fileprivate var isOutdated: Bool { !copy.isWhole && caughtUpAt == nil }
 
     /// - Parameter rescuing: True if the journal may not have been retired. Its unfinished messages are then queued again.
     mutating func markObsolete(rescuing: Bool, _ turn: inout ClusterTurn) {
-        if rescuing, !copy.isEmpty { turn.ask(disk: .rescue(journal)) }
+        if rescuing, !copy.isEmpty { turn.addRequest(disk: .rescue(journal)) }
         isObsolete = true
     }
 
     /// Marks a copy on a reverted disk as damaged, unless an owner has confirmed it since this process started.
     mutating func distrustCopy(_ turn: inout ClusterTurn) {
         guard caughtUpAt == nil, copy.isWhole else { return }
-        if isClaiming { giveUp(&turn) }
+        if isClaiming { abandonClaim(&turn) }
         copy.isWhole = false
-        turn.ask(disk: .damaged(journal))
+        turn.addRequest(disk: .markDamaged(journal))
     }
 
     /// Sets the copy aside, because a reverted disk has voted in the journal. The journal may have continued without frames that
     /// this copy holds as committed, and may have reused one of this copy's epochs, so log matching cannot repair the copy.
     fileprivate mutating func rescueCopy(unlessCaughtUpSince since: Instant, _ turn: inout ClusterTurn) {
         guard owner == nil, !copy.isEmpty, caughtUpAt.map({ $0 < since }) ?? true else { return }
-        if isClaiming { giveUp(&turn) }
+        if isClaiming { abandonClaim(&turn) }
         copy.isWhole = false
-        turn.ask(disk: .damaged(journal))
-        turn.ask(disk: .rescue(journal))
-        (committed, settled) = (0, 0)
-        cut(to: 0, &turn)
+        turn.addRequest(disk: .markDamaged(journal))
+        turn.addRequest(disk: .rescue(journal))
+        (committed, committedWhenCaughtUp) = (0, 0)
+        truncate(to: 0, &turn)
     }
 }

@@ -1,11 +1,11 @@
 package import Primitives
 
-/// Timers: heartbeats (`Pulse`), lease renewals and expiry, and the scheduling of claims (`protocol.md`, 'Lease', 'Who
+/// Timers: heartbeats, lease renewals and expiry, and the scheduling of claims (`protocol.md`, 'Lease', 'Who
 /// claims', 'Gossip').
 extension ClusterNode {
     mutating func tick(_ turn: inout ClusterTurn) {
-        for peer in watches.keys.sorted() {
-            let verdict = watches[peer]?.tick(at: turn.now) ?? .nothing
+        for peer in processWatches.keys.sorted() {
+            let verdict = processWatches[peer]?.tick(at: turn.now) ?? .nothing
             act(on: verdict, about: peer, &turn)
         }
         if let sweepInterval, turn.now < min(sweptAt + sweepInterval, nextHeartbeat) { return }
@@ -24,7 +24,7 @@ extension ClusterNode {
             let room = ClusterNode.maximumClaims - journals.keys.count { journals[$0]?.isClaiming == true }
             for (_, journal) in waiting.sorted(by: <).prefix(max(0, room)) { startClaim(journal, &turn) }
         }
-        if turn.now >= nextHeartbeat { pulse(&turn) }
+        if turn.now >= nextHeartbeat { sendHeartbeats(&turn) }
     }
 
     private static let maximumClaims = 512
@@ -47,7 +47,7 @@ extension ClusterNode {
     package mutating func deadline(at now: Instant) -> Instant {
         var next = nextHeartbeat
         let settings = settings
-        for watch in watches.values { if let deadline = watch.deadline { next = min(next, deadline) } }
+        for watch in processWatches.values { if let deadline = watch.deadline { next = min(next, deadline) } }
         if let sweepInterval { return min(next, sweptAt + sweepInterval) }
         for journal in journals.keys {
             if let deadline = journals[journal]?.deadline(settings, now) { next = min(next, deadline) }
@@ -58,27 +58,27 @@ extension ClusterNode {
 
     // MARK: Heartbeats
 
-    private mutating func pulse(_ turn: inout ClusterTurn) {
+    private mutating func sendHeartbeats(_ turn: inout ClusterTurn) {
         nextHeartbeat = turn.now + settings.heartbeatInterval
-        gossip.beat(at: turn.now)
+        gossip.advanceHeartbeat(at: turn.now)
         let digest = gossip.digest()
         var renewals: [ReplicaID: [JournalEpoch]] = [:]
-        let (peers, isWithdrawn) = (acquainted, settings.disks.isWithdrawn)
+        let (peers, isWithdrawn) = (knownDisks, settings.disks.suspendsLeaseRenewals)
         for journal in journals.keys {
             journals[journal]?.addRenewals(to: &renewals, acquainted: peers, isWithdrawn: isWithdrawn, at: turn.now)
         }
-        for peer in acquainted.sorted() {
-            let pulse = Pulse(sentAt: turn.now, digest: digest, renewals: renewals[peer] ?? [])
+        for peer in knownDisks.sorted() {
+            let pulse = Heartbeat(sentAt: turn.now, digest: digest, renewals: renewals[peer] ?? [])
             turn.send(.pulse(pulse), to: peer)
         }
-        askAboutTombstones(&turn)
+        resendBuryRequests(&turn)
         storeProgressIfDue(&turn)
     }
 
     mutating func handleHeartbeat(
-        _ pulse: Pulse, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+        _ pulse: Heartbeat, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
-        var reply = PulseReply(
+        var reply = HeartbeatReply(
             sentAt: pulse.sentAt, digest: gossip.digest(), deltas: gossip.deltas(for: pulse.digest), renewed: [],
             lost: [], progress: progressReport(for: sender, answering: pulse))
         for item in pulse.renewals {
@@ -89,7 +89,7 @@ extension ClusterNode {
             switch journals[item.journal]?.renew(item.epoch, from: sender, incarnation: incarnation, &turn) {
             case .renewed: reply.renewed.append(item)
             case .lost(let promised):
-                reply.lost.append(PulseReply.Lost(journal: item.journal, epoch: item.epoch, promised: promised))
+                reply.lost.append(HeartbeatReply.Lost(journal: item.journal, epoch: item.epoch, promised: promised))
             case .nothing, nil:
                 if isBuried(item.journal) { turn.send(.buried(item.journal), to: sender) }
             }
@@ -98,17 +98,17 @@ extension ClusterNode {
     }
 
     mutating func handleHeartbeatReply(
-        _ reply: PulseReply, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+        _ reply: HeartbeatReply, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
         handle(reply.progress, from: sender, incarnation: incarnation, &turn)
         gossip.merge(reply.deltas, at: turn.now)
         for item in reply.renewed {
-            journals[item.journal]?.renewed(item.epoch, by: sender, sentAt: reply.sentAt, turn)
+            journals[item.journal]?.recordRenewal(item.epoch, by: sender, sentAt: reply.sentAt, turn)
             journals[item.journal]?.completeIfRenewed(&turn)
         }
-        for lost in reply.lost { journals[lost.journal]?.fenced(lost.epoch, by: lost.promised, &turn) }
-        for journal in reply.unwanted where waitEnd(at: turn.now) == nil {
-            if settings.has(.removedBuries) { heardBuried(journal, from: sender, &turn) }
+        for lost in reply.lost { journals[lost.journal]?.handleFenced(lost.epoch, by: lost.promised, &turn) }
+        for journal in reply.unwanted where reportWaitEnd(at: turn.now) == nil {
+            if settings.has(.removedBuries) { handleBuried(journal, from: sender, &turn) }
             journals[journal]?.deleteUnwantedCopy(askedAt: reply.sentAt, &turn)
         }
     }
@@ -120,16 +120,16 @@ extension ClusterNode {
     mutating func claimDue(_ journal: JournalID, _ now: Instant) -> Instant? {
         // Most journals have an owner, and `ownerlessSince` detects that without copying the replica.
         guard mayClaim, let ended = journals[journal]?.ownerlessSince(now), var replica = journals[journal],
-            !replica.copy.isEmpty || replica.opening != nil, !replica.copy.hasUnknownKinds,
+            !replica.copy.isEmpty || replica.initialReplicas != nil, !replica.copy.hasUnknownKinds,
             replica.replicas.contains(me)
         else { return nil }
         replica.currentNodes = otherNodes
         // Do not claim without a quorum: the claim would fail, and only delay the next candidate.
         guard isQuorumConnected(replica) else { return nil }
         // Give a claimant that this node supported time to finish (more if disks are slow), or the claims abort each other.
-        let courtesy = ClusterSettings.courtesyDelay + settings.disks.ownWait * 4
+        let courtesy = ClusterSettings.delayAfterSupportingClaim + settings.disks.ownWriteLatency * 4
         let polite = replica.supportedOtherClaimAt.map { $0 + courtesy } ?? ended
-        return max(ended + rankDelay(replica, now), polite, replica.notBefore, waitEnd(at: now) ?? ended)
+        return max(ended + rankDelay(replica, now), polite, replica.notBefore, reportWaitEnd(at: now) ?? ended)
     }
 
     /// Whether a majority of the voting members is connected. If half of the set is lost, all nodes must be connected.
@@ -140,7 +140,7 @@ extension ClusterNode {
     }
 
     package func isConnected(_ peer: ReplicaID) -> Bool {
-        if case .connected = watches[peer]?.state { true } else { false }
+        if case .connected = processWatches[peer]?.state { true } else { false }
     }
 
     private func rankDelay(_ replica: Replica, _ now: Instant) -> Duration {
@@ -168,7 +168,7 @@ extension Replica {
             // Epoch 0 is a query, not a renewal: it asks whether the journal was retired, or no longer needs this copy.
             for peer in acquainted { renewals[peer, default: []].append(JournalEpoch(journal, 0)) }
         }
-        guard let epoch = renewable, !isWithdrawn else { return }
+        guard let epoch = renewableEpoch, !isWithdrawn else { return }
         let renewal = JournalEpoch(journal, epoch)
         for peer in replicas where peer != me { renewals[peer, default: []].append(renewal) }
         if let joining = owner?.joining { renewals[joining.replica, default: []].append(renewal) }
@@ -177,7 +177,7 @@ extension Replica {
     /// When the last promise expired or was ended; nil while it is in force, or while this node is owner or claimant.
     fileprivate mutating func ownerlessSince(_ now: Instant) -> Instant? {
         guard case .follower = role else { return nil }
-        return endedAt(now)
+        return promiseEndedAt(now)
     }
 
     /// This replica's next timer, not counting the time to claim an ownerless journal (`claimDue`).
@@ -186,11 +186,11 @@ extension Replica {
         case .claiming(let claim): return claim.deadline
         case .owning(let ownership):
             var next = ownership.owner.leaseEnd ?? .distantFuture
-            if let moved = ownership.peers.values.lazy.map(\.movedAt).min() {
+            if let moved = ownership.peers.values.lazy.map(\.lastActivityAt).min() {
                 next = min(next, moved + settings.resendInterval)
             }
             if let joining = ownership.owner.joining, let progress = ownership.peers[joining.replica],
-                !progress.isReading, progress.next < ownership.unsentOffset, ownership.pausedUntil > now
+                !progress.isReading, progress.nextSendOffset < ownership.unsentOffset, ownership.pausedUntil > now
             {
                 next = min(next, ownership.pausedUntil)
             }

@@ -8,7 +8,7 @@ package import Primitives
 /// version from that disk. A version vector with one time per disk therefore says which writes a node has. Peers send the missing
 /// writes in bounded parts; repeated, late or reordered parts are harmless.
 ///
-/// A node announces and forwards only what is synced on its disk. The host writes what `fileToStore` returns and calls `stored`
+/// A node announces and forwards only what is synced on its disk. The host writes what `fileToStore` returns and calls `markStored`
 /// when it is durable. A command completes when a majority has its version on disk (`isHeld`).
 ///
 /// A removed record is a marker without a value. An expired record is hidden at once and deleted after `retention`,
@@ -38,7 +38,7 @@ package struct ClusterRecords: Sendable {
     ]
     /// The latest valid time, 31 December 9999. A clock beyond it is wrong, and the limit keeps versions from
     /// overflowing.
-    package static let latestWall = WallTime(milliseconds: 253_402_300_799_999)
+    package static let maximumWallTime = WallTime(milliseconds: 253_402_300_799_999)
     /// The most peers that are tracked; further ones are ignored. No real cluster has that many.
     static let maximumPeers = 1024
 
@@ -48,25 +48,25 @@ package struct ClusterRecords: Sendable {
     /// The records that are synced to disk. Only these are announced and sent to peers.
     private(set) var durable = RecordsTable()
     /// The write in flight: the changes that are added to `durable` when it completes.
-    private var writing: (mark: DiskMark, records: [ClusterRecord], heads: [ReplicaID: WallTime])?
+    private var writeInFlight: (mark: DiskMark, records: [ClusterRecord], heads: [ReplicaID: WallTime])?
     private var lastMark = DiskMark(0)
     private var isChanged = false
     /// The keys of the records that changed since the last write began.
-    private var unwritten: Set<String> = []
+    private var unwrittenKeys: Set<String> = []
     /// The length of the file. It is 0 until this process has written it, which makes the first write a full rewrite.
     private var fileEnd: UInt64 = 0
     /// The length of the file's first part, which is a full snapshot.
     private var snapshotEnd: UInt64 = 0
     /// At least this many bytes of changes are appended before the file is rewritten, however small the snapshot is.
-    static let appended: UInt64 = 256 << 10
+    static let minimumBytesBeforeRewrite: UInt64 = 256 << 10
     /// What each peer has reported to have on its disk.
-    private var seen: [ReplicaID: RecordsDigest] = [:]
+    private var peerDigests: [ReplicaID: RecordsDigest] = [:]
     /// The progress of each peer's multi-part delta: the version vector of its first part, and the key hash at which its latest
     /// part ended.
-    private var partial: [ReplicaID: (claims: [RecordsDigest.Head], upTo: UInt32)] = [:]
+    private var partialDeltas: [ReplicaID: (claims: [RecordsDigest.Head], upTo: UInt32)] = [:]
     /// The highest version of this disk's own writes that a peer has reported; new versions must exceed it. This value is ahead of
     /// the local file only after the disk was rolled back.
-    private var ownFloor = WallTime(milliseconds: 0)
+    private var highestOwnVersionAtPeers = WallTime(milliseconds: 0)
     private var clockSteps: UInt64 = 0
 
     package init(me: ReplicaID) { self.me = me }
@@ -90,11 +90,11 @@ package struct ClusterRecords: Sendable {
     package func record(_ key: String) -> ClusterRecord? { current.records[key] }
 
     package func records(prefix: String, at now: WallTime) -> [ClusterRecord] {
-        unsorted(prefix: prefix, at: now).sorted { $0.key < $1.key }
+        unsortedRecords(prefix: prefix, at: now).sorted { $0.key < $1.key }
     }
 
     /// Like `records(prefix:at:)`, but unsorted. If the prefix contains a slash, only records of that kind are scanned.
-    package func unsorted(prefix: String, at now: WallTime) -> [ClusterRecord] {
+    package func unsortedRecords(prefix: String, at now: WallTime) -> [ClusterRecord] {
         guard prefix.unicodeScalars.contains("/") else {
             return current.records.values.filter { $0.key.hasPrefix(bytes: prefix) && $0.isVisible(at: now) }
         }
@@ -116,7 +116,9 @@ package struct ClusterRecords: Sendable {
 
     /// A counter that increases whenever a record of this kind changes, or the clock steps. Reaching an expiry time does not
     /// increase it.
-    package func changes(ofKind kind: String) -> UInt64 { current.kinds[kind].map { $0.changes + clockSteps } ?? 0 }
+    package func changeCount(ofKind kind: String) -> UInt64 {
+        current.kinds[kind].map { $0.changeCount + clockSteps } ?? 0
+    }
 
     /// Invalidates caches of the records, because records that had expired by the wrong clock may be in force again.
     package mutating func recordClockStep() { clockSteps += 1 }
@@ -150,7 +152,7 @@ package struct ClusterRecords: Sendable {
     /// Writes several records atomically. They share one version, so that thousands of writes do not push the version
     /// ahead of the clock. Of two writes to one key, the later wins.
     package mutating func set(_ writes: [RecordWrite], at now: WallTime) throws(RecordsError) -> RecordVersion {
-        var above = max(current.through(me), ownFloor)
+        var above = max(current.latestWriteTime(me), highestOwnVersionAtPeers)
         var growth: [Budget: RecordsTable.Usage] = [:]
         for write in writes {
             guard (1...ClusterRecords.maximumKey).contains(write.key.utf8.count) else {
@@ -163,18 +165,18 @@ package struct ClusterRecords: Sendable {
             if let old { above = max(above, old.version.wall) }
         }
         let wall = max(now, above + .milliseconds(1))
-        guard wall <= ClusterRecords.latestWall else { throw .clock }
+        guard wall <= ClusterRecords.maximumWallTime else { throw .clock }
         for (budget, more) in growth where !current.usage(of: budget).hasRoom(for: more) { throw .full(budget) }
-        guard current.know(me, through: wall) else { throw .full(.control) }
+        guard current.advanceHead(me, through: wall) else { throw .full(.control) }
         let version = RecordVersion(wall: wall, node: me)
         for write in writes {
             let end = write.value.isEmpty ? max(write.expiry ?? wall, wall) : write.expiry
             let record = ClusterRecord(
                 key: write.key, value: write.value, version: version,
                 // Times are stored unsigned, and 0 stands for no expiry.
-                expiry: end.map { min(max($0, WallTime(milliseconds: 1)), ClusterRecords.latestWall) })
+                expiry: end.map { min(max($0, WallTime(milliseconds: 1)), ClusterRecords.maximumWallTime) })
             current.put(record)
-            unwritten.insert(record.key)
+            unwrittenKeys.insert(record.key)
         }
         isChanged = true
         return version
@@ -201,7 +203,7 @@ package struct ClusterRecords: Sendable {
 
     // MARK: Persistence
 
-    package struct Writing: Sendable {
+    package struct RecordsFileWrite: Sendable {
         package var mark: DiskMark
         /// The file offset to write at. At 0 the bytes replace the file atomically (write a temporary file, sync,
         /// rename, sync the directory). Otherwise they are appended and synced.
@@ -209,34 +211,34 @@ package struct ClusterRecords: Sendable {
         package var bytes: [UInt8]
     }
 
-    /// Returns the next write, or nil if nothing changed or a write is in flight. Call `stored(through:)` when it is
+    /// Returns the next write, or nil if nothing changed or a write is in flight. Call `markStored(through:)` when it is
     /// synced.
-    package mutating func fileToStore() -> Writing? {
-        guard isChanged, writing == nil else { return nil }
+    package mutating func fileToStore() -> RecordsFileWrite? {
+        guard isChanged, writeInFlight == nil else { return nil }
         lastMark.number += 1
-        let changed = unwritten.compactMap { current.records[$0] }
-        writing = (lastMark, changed, current.heads)
-        unwritten = []
+        let changed = unwrittenKeys.compactMap { current.records[$0] }
+        writeInFlight = (lastMark, changed, current.heads)
+        unwrittenKeys = []
         isChanged = false
         // Append until the changes are as large as the snapshot. Then rewrite the file, which makes it shorter and
         // faster to load.
-        if fileEnd > 0, fileEnd - snapshotEnd < max(snapshotEnd, ClusterRecords.appended) {
-            let part = RecordsTable.part(current.digest.heads, changed)
+        if fileEnd > 0, fileEnd - snapshotEnd < max(snapshotEnd, ClusterRecords.minimumBytesBeforeRewrite) {
+            let part = RecordsTable.encodePart(current.digest.heads, changed)
             defer { fileEnd += UInt64(part.count) }
-            return Writing(mark: lastMark, offset: fileEnd, bytes: part)
+            return RecordsFileWrite(mark: lastMark, offset: fileEnd, bytes: part)
         }
         let whole = current.encoded()
         fileEnd = UInt64(whole.count)
         snapshotEnd = fileEnd
-        return Writing(mark: lastMark, offset: 0, bytes: whole)
+        return RecordsFileWrite(mark: lastMark, offset: 0, bytes: whole)
     }
 
     /// Completes the write in flight. Its records may now be announced and sent to peers.
-    package mutating func stored(through mark: DiskMark) {
-        guard let written = writing, written.mark <= mark else { return }
+    package mutating func markStored(through mark: DiskMark) {
+        guard let written = writeInFlight, written.mark <= mark else { return }
         for record in written.records { durable.put(record) }
-        durable.know(written.heads)
-        writing = nil
+        durable.replaceHeads(written.heads)
+        writeInFlight = nil
     }
 
     // MARK: Replication
@@ -245,7 +247,7 @@ package struct ClusterRecords: Sendable {
     /// write.
     package func digest(for peer: ReplicaID) -> RecordsDigest {
         var digest = durable.digest
-        digest.after = partial[peer]?.upTo
+        digest.afterKeyHash = partialDeltas[peer]?.upTo
         return digest
     }
 
@@ -254,7 +256,7 @@ package struct ClusterRecords: Sendable {
 
     /// Like `delta(for:)`, using the peer's last digest. A peer that has sent none is assumed to have nothing.
     package func delta(forPeer peer: ReplicaID) -> RecordsDelta? {
-        durable.delta(for: seen[peer] ?? RecordsDigest(heads: []))
+        durable.delta(for: peerDigests[peer] ?? RecordsDigest(heads: []))
     }
 
     package enum MergeResult: Hashable, Sendable {
@@ -267,9 +269,9 @@ package struct ClusterRecords: Sendable {
 
     package mutating func merge(_ delta: RecordsDelta, from peer: ReplicaID) -> MergeResult {
         var results: Set<RecordsTable.MergeResult> = []
-        for record in delta.records where record.version.wall <= ClusterRecords.latestWall {
+        for record in delta.records where record.version.wall <= ClusterRecords.maximumWallTime {
             let taken = current.merge(record)
-            if taken == .new { unwritten.insert(record.key) }
+            if taken == .new { unwrittenKeys.insert(record.key) }
             results.insert(taken)
         }
         let wasChanged = isChanged
@@ -279,53 +281,53 @@ package struct ClusterRecords: Sendable {
         guard !results.contains(.refused) else { return taken }
 
         let claims: [RecordsDigest.Head]
-        switch (partial[peer], delta.after) {
-        case (nil, nil): claims = delta.claims
+        switch (partialDeltas[peer], delta.afterKeyHash) {
+        case (nil, nil): claims = delta.senderHeads
         case (let earlier?, let after?) where earlier.upTo == after:
             claims = earlier.claims
             // A part whose version vector is older than the first part's belongs to an earlier delta, so start over.
-            guard RecordsDigest(heads: delta.claims).covers(RecordsDigest(heads: claims)) else {
-                partial[peer] = nil
+            guard RecordsDigest(heads: delta.senderHeads).covers(RecordsDigest(heads: claims)) else {
+                partialDeltas[peer] = nil
                 return taken
             }
         default: return taken  // A duplicate or late part.
         }
-        if let upTo = delta.upTo {
-            guard partial[peer] != nil || partial.count < ClusterRecords.maximumPeers else { return taken }
-            partial[peer] = (claims, upTo)
+        if let upTo = delta.upToKeyHash {
+            guard partialDeltas[peer] != nil || partialDeltas.count < ClusterRecords.maximumPeers else { return taken }
+            partialDeltas[peer] = (claims, upTo)
             // The version vector advances only with the last part, so the file is not worth writing yet.
             isChanged = wasChanged
             return .wantsMore
         }
-        partial[peer] = nil
-        let isMore = claims.map { current.know($0.node, through: $0.through) }.contains(true)
+        partialDeltas[peer] = nil
+        let isMore = claims.map { current.advanceHead($0.node, through: $0.through) }.contains(true)
         guard isMore else { return taken }
         isChanged = true
         return .changed
     }
 
     /// Records a peer's digest, which reports what is on its disk.
-    package mutating func acknowledged(by peer: ReplicaID, _ digest: RecordsDigest) {
-        guard peer != me, seen[peer] != nil || seen.count < ClusterRecords.maximumPeers else { return }
+    package mutating func recordAcknowledgement(by peer: ReplicaID, _ digest: RecordsDigest) {
+        guard peer != me, peerDigests[peer] != nil || peerDigests.count < ClusterRecords.maximumPeers else { return }
         // Digests can arrive out of order, and a disk's version vector only grows, so keep the maximum.
-        seen[peer] = seen[peer].map { $0.merged(with: digest) } ?? digest
-        ownFloor = max(ownFloor, digest.through(me))
+        peerDigests[peer] = peerDigests[peer].map { $0.merged(with: digest) } ?? digest
+        highestOwnVersionAtPeers = max(highestOwnVersionAtPeers, digest.latestWriteTime(me))
     }
 
     /// Whether this node has all the writes announced by at least one of its peers.
-    package var isCaughtUp: Bool { seen.values.contains(where: covers) }
+    package var isCaughtUp: Bool { peerDigests.values.contains(where: covers) }
 
     /// Whether this node has every write of other nodes that the digest announces.
     package func covers(_ digest: RecordsDigest) -> Bool {
-        digest.heads.allSatisfy { $0.node == me || current.through($0.node) >= $0.through }
+        digest.heads.allSatisfy { $0.node == me || current.latestWriteTime($0.node) >= $0.through }
     }
 
     /// Whether a majority of the known nodes, counting this one, has this version or its replacement on disk. A node
     /// with several known disks counts once, if any of them has it.
     package func isHeld(_ version: RecordVersion, byMajorityOf known: some Sequence<ReplicaID>) -> Bool {
-        var holders: [String: Bool] = [me.node: durable.through(version.node) >= version.wall]
+        var holders: [String: Bool] = [me.node: durable.latestWriteTime(version.node) >= version.wall]
         for peer in known where peer.node != me.node {
-            let holds = (seen[peer]?.through(version.node) ?? WallTime(milliseconds: 0)) >= version.wall
+            let holds = (peerDigests[peer]?.latestWriteTime(version.node) ?? WallTime(milliseconds: 0)) >= version.wall
             holders[peer.node] = holders[peer.node] ?? false || holds
         }
         return holders.values.count(where: \.self) > holders.count / 2
@@ -333,8 +335,8 @@ package struct ClusterRecords: Sendable {
 
     /// Stops tracking a peer after `baton node forget`. The records that it wrote remain.
     package mutating func forget(_ peer: ReplicaID) {
-        seen[peer] = nil
-        partial[peer] = nil
+        peerDigests[peer] = nil
+        partialDeltas[peer] = nil
     }
 }
 

@@ -2,7 +2,7 @@ package import Primitives
 
 /// A version vector of cluster records: for each writer, the time up to which the sender has its writes on disk.
 package struct RecordsDigest: Hashable, Sendable {
-    static let nothing = WallTime(milliseconds: 0)
+    static let noWritesTime = WallTime(milliseconds: 0)
 
     package struct Head: Hashable, Sendable {
         package var node: ReplicaID
@@ -11,25 +11,25 @@ package struct RecordsDigest: Hashable, Sendable {
 
     /// One entry per writer, sorted by writer.
     package private(set) var heads: [Head]
-    /// Requests the next part of a multi-part delta: the `RecordsDelta.upTo` of the last part received.
-    package var after: UInt32?
+    /// Requests the next part of a multi-part delta: the `RecordsDelta.upToKeyHash` of the last part received.
+    package var afterKeyHash: UInt32?
 
-    package init(heads: [Head], after: UInt32? = nil) {
+    package init(heads: [Head], afterKeyHash: UInt32? = nil) {
         var known: [ReplicaID: WallTime] = [:]
         for head in heads { known[head.node] = max(head.through, known[head.node] ?? head.through) }
         self.heads = known.map { Head(node: $0.key, through: $0.value) }.sorted { $0.node < $1.node }
-        self.after = after
+        self.afterKeyHash = afterKeyHash
     }
 
-    package func through(_ node: ReplicaID) -> WallTime {
-        heads.first { $0.node == node }?.through ?? RecordsDigest.nothing
+    package func latestWriteTime(_ node: ReplicaID) -> WallTime {
+        heads.first { $0.node == node }?.through ?? RecordsDigest.noWritesTime
     }
 
     func merged(with other: RecordsDigest) -> RecordsDigest { RecordsDigest(heads: heads + other.heads) }
 
     /// Whether this digest includes every write that `other` includes.
     package func covers(_ other: RecordsDigest) -> Bool {
-        other.heads.allSatisfy { through($0.node) >= $0.through }
+        other.heads.allSatisfy { latestWriteTime($0.node) >= $0.through }
     }
 
     /// The approximate encoded size in bytes.
@@ -46,14 +46,14 @@ package struct RecordsDelta: Hashable, Sendable {
     package static let maximumBytes = 64 << 10
 
     /// The sender's version vector.
-    package var claims: [RecordsDigest.Head]
+    package var senderHeads: [RecordsDigest.Head]
     /// The key hash at which the previous part ended; nil in the first part.
-    package var after: UInt32?
+    package var afterKeyHash: UInt32?
     /// The key hash at which this part ends; nil in the last part.
-    package var upTo: UInt32?
+    package var upToKeyHash: UInt32?
     package var records: [ClusterRecord]
 
-    static func place(of key: String) -> UInt32 {
+    static func keyHash(of key: String) -> UInt32 {
         var checksum = CRC32C()
         checksum.update(key.utf8)
         return checksum.value
@@ -65,26 +65,26 @@ package struct RecordsDelta: Hashable, Sendable {
 extension RecordsDigest {
     package func write(to writer: inout ByteWriter) {
         writer.write(heads)
-        writer.write(place: after)
+        writer.write(place: afterKeyHash)
     }
 
     package init(from reader: inout ByteReader) throws(MalformedBytes) {
-        self.init(heads: try reader.readHeads(), after: try reader.readPlace())
+        self.init(heads: try reader.readHeads(), afterKeyHash: try reader.readKeyHash())
     }
 }
 
 extension RecordsDelta {
     func write(to writer: inout ByteWriter) {
-        writer.write(claims)
-        writer.write(place: after)
-        writer.write(place: upTo)
+        writer.write(senderHeads)
+        writer.write(place: afterKeyHash)
+        writer.write(place: upToKeyHash)
         writer.write(records)
     }
 
     init(from reader: inout ByteReader) throws(MalformedBytes) {
-        claims = try reader.readHeads()
-        after = try reader.readPlace()
-        upTo = try reader.readPlace()
+        senderHeads = try reader.readHeads()
+        afterKeyHash = try reader.readKeyHash()
+        upToKeyHash = try reader.readKeyHash()
         records = try reader.readRecords()
     }
 }
@@ -93,12 +93,12 @@ extension ByteWriter {
     mutating func write(_ heads: [RecordsDigest.Head]) {
         writeList(heads) { writer, head in
             writer.write(head.node)
-            writer.writeVariable(UInt64(head.through.milliseconds))
+            writer.writeVarint(UInt64(head.through.milliseconds))
         }
     }
 
     /// Writes a key hash plus one, or 0 for nil.
-    fileprivate mutating func write(place: UInt32?) { writeVariable(place.map { UInt64($0) + 1 } ?? 0) }
+    fileprivate mutating func write(place: UInt32?) { writeVarint(place.map { UInt64($0) + 1 } ?? 0) }
 
     /// Writes records grouped by writer, so that each writer's id is encoded once.
     mutating func write(_ records: [ClusterRecord]) {
@@ -108,9 +108,9 @@ extension ByteWriter {
             writer.write(node)
             writer.writeList(byNode[node] ?? []) { writer, record in
                 writer.writeString(record.key)
-                writer.writeVariable(UInt64(record.version.wall.milliseconds))
+                writer.writeVarint(UInt64(record.version.wall.milliseconds))
                 // 0 means no expiry.
-                writer.writeVariable(UInt64(record.expiry?.milliseconds ?? 0))
+                writer.writeVarint(UInt64(record.expiry?.milliseconds ?? 0))
                 writer.writeString(record.value)
             }
         }
@@ -124,8 +124,8 @@ extension ByteReader {
         }
     }
 
-    fileprivate mutating func readPlace() throws(MalformedBytes) -> UInt32? {
-        let place = try readVariable()
+    fileprivate mutating func readKeyHash() throws(MalformedBytes) -> UInt32? {
+        let place = try readVarint()
         guard place <= UInt64(UInt32.max) + 1 else { throw MalformedBytes("invalid record position") }
         return place == 0 ? nil : UInt32(place - 1)
     }
@@ -155,8 +155,8 @@ extension ByteReader {
     }
 
     fileprivate mutating func readRecordTime() throws(MalformedBytes) -> WallTime {
-        let milliseconds = try readVariable()
-        guard milliseconds <= UInt64(ClusterRecords.latestWall.milliseconds) else {
+        let milliseconds = try readVarint()
+        guard milliseconds <= UInt64(ClusterRecords.maximumWallTime.milliseconds) else {
             throw MalformedBytes("a record's time is beyond the year 9999")
         }
         return WallTime(milliseconds: Int64(milliseconds))

@@ -9,21 +9,23 @@ internal import Primitives
 /// the file unreadable. Format 1 had a single part without a length.
 extension RecordsTable {
     static let format: UInt8 = 2
-    private static let partHeader = 8
+    private static let partHeaderSize = 8
 
     /// Encodes the table as a file with a single part.
     func encoded() -> [UInt8] {
-        [RecordsTable.format] + RecordsTable.part(digest.heads, Array(records.values), reserving: bytes)
+        [RecordsTable.format] + RecordsTable.encodePart(digest.heads, Array(records.values), reserving: bytes)
     }
 
-    static func part(_ heads: [RecordsDigest.Head], _ records: [ClusterRecord], reserving bytes: Int = 0) -> [UInt8] {
-        var writer = ByteWriter(reserving: partHeader + bytes + heads.count * 64)
+    static func encodePart(_ heads: [RecordsDigest.Head], _ records: [ClusterRecord], reserving bytes: Int = 0)
+        -> [UInt8]
+    {
+        var writer = ByteWriter(reserving: partHeaderSize + bytes + heads.count * 64)
         writer.write(UInt64(0))
         writer.write(heads)
         writer.write(records)
         var checksum = CRC32C()
-        checksum.update(writer.bytes[partHeader...])
-        withUnsafeBytes(of: UInt32(writer.bytes.count - partHeader).littleEndian) {
+        checksum.update(writer.bytes[partHeaderSize...])
+        withUnsafeBytes(of: UInt32(writer.bytes.count - partHeaderSize).littleEndian) {
             writer.bytes.replaceSubrange(0..<4, with: $0)
         }
         withUnsafeBytes(of: checksum.value.littleEndian) { writer.bytes.replaceSubrange(4..<8, with: $0) }
@@ -35,7 +37,7 @@ extension RecordsTable {
             guard let format = bytes.first else { throw MalformedBytes("the file is empty") }
             self.init()
             switch format {
-            case 1: try readWhole(bytes)
+            case 1: try readSinglePartFile(bytes)
             case RecordsTable.format: try readParts(bytes)
             default:
                 throw MalformedBytes(
@@ -46,10 +48,10 @@ extension RecordsTable {
         }
     }
 
-    private mutating func readWhole(_ bytes: [UInt8]) throws(MalformedBytes) {
+    private mutating func readSinglePartFile(_ bytes: [UInt8]) throws(MalformedBytes) {
         var reader = ByteReader(bytes, in: 1..<bytes.count)
         let checksum: UInt32 = try reader.read()
-        guard RecordsTable.isWhole(reader.position..<bytes.count, of: bytes, checksum) else {
+        guard RecordsTable.hasValidChecksum(reader.position..<bytes.count, of: bytes, checksum) else {
             throw MalformedBytes("checksum mismatch")
         }
         try read(part: reader.position..<bytes.count, of: bytes)
@@ -58,7 +60,7 @@ extension RecordsTable {
     private mutating func readParts(_ bytes: [UInt8]) throws(MalformedBytes) {
         var start = 1
         repeat {
-            guard start + RecordsTable.partHeader < bytes.count else {
+            guard start + RecordsTable.partHeaderSize < bytes.count else {
                 if start == 1 { throw MalformedBytes("the file is truncated") }
                 return
             }
@@ -70,7 +72,7 @@ extension RecordsTable {
                 return
             }
             let range = reader.position..<reader.position + Int(length)
-            guard RecordsTable.isWhole(range, of: bytes, checksum) else {
+            guard RecordsTable.hasValidChecksum(range, of: bytes, checksum) else {
                 if start > 1, range.upperBound == bytes.count { return }
                 throw MalformedBytes("checksum mismatch in the section at byte \(start)")
             }
@@ -79,7 +81,7 @@ extension RecordsTable {
         } while start < bytes.count
     }
 
-    private static func isWhole(_ range: Range<Int>, of bytes: [UInt8], _ checksum: UInt32) -> Bool {
+    private static func hasValidChecksum(_ range: Range<Int>, of bytes: [UInt8], _ checksum: UInt32) -> Bool {
         var found = CRC32C()
         found.update(bytes[range])
         return found.value == checksum
@@ -91,6 +93,6 @@ extension RecordsTable {
         let records = try reader.readRecords()
         guard reader.isAtEnd else { throw MalformedBytes("unexpected data after the last record") }
         for record in records { put(record) }
-        know(Dictionary(heads.map { ($0.node, $0.through) }) { max($0, $1) })
+        replaceHeads(Dictionary(heads.map { ($0.node, $0.through) }) { max($0, $1) })
     }
 }

@@ -6,17 +6,17 @@ struct RecordsTable: Sendable {
     /// The most writers in the version vector. When it is full, the least recent writer that has no records is evicted.
     static let maximumOrigins = 1024
     /// Records from peers may exceed a budget by this factor, because each side of a partition can fill the whole budget.
-    static let slack = 2
+    static let peerBudgetFactor = 2
 
     /// The records of one kind. The kind is the part of a key before the first slash, such as `suppression` or `drain`.
     struct Kind: Sendable {
         var keys: Set<String> = []
         /// How often a record of this kind was changed or deleted.
-        var changes: UInt64 = 0
+        var changeCount: UInt64 = 0
 
-        mutating func changed(_ key: String, isNew: Bool) {
+        mutating func recordChange(_ key: String, isNew: Bool) {
             if isNew { keys.insert(key) }
-            changes += 1
+            changeCount += 1
         }
     }
 
@@ -45,11 +45,11 @@ struct RecordsTable: Sendable {
     private var recent: [(version: RecordVersion, key: String)] = []
     private static let recentLimit = 1024
     /// For each writer, the newest version that has been dropped from `recent`.
-    private var before: [ReplicaID: WallTime] = [:]
+    private var newestEvictedVersions: [ReplicaID: WallTime] = [:]
     /// No record expires before this.
-    private var firstExpiry = ClusterRecords.latestWall
+    private var firstExpiry = ClusterRecords.maximumWallTime
 
-    func through(_ node: ReplicaID) -> WallTime { heads[node] ?? WallTime(milliseconds: 0) }
+    func latestWriteTime(_ node: ReplicaID) -> WallTime { heads[node] ?? WallTime(milliseconds: 0) }
 
     func usage(of budget: ClusterRecords.Budget) -> Usage { budgets[budget] ?? Usage() }
 
@@ -65,7 +65,9 @@ struct RecordsTable: Sendable {
         let old = records[record.key]
         if let old, old.version >= record.version { return .old }
         let growth = Usage(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
-        guard usage(of: .init(of: record.key)).hasRoom(for: growth, slack: RecordsTable.slack) else { return .refused }
+        guard usage(of: .init(of: record.key)).hasRoom(for: growth, slack: RecordsTable.peerBudgetFactor) else {
+            return .refused
+        }
         put(record)
         return .new
     }
@@ -78,12 +80,12 @@ struct RecordsTable: Sendable {
         recent.append((record.version, record.key))
         if recent.count >= 2 * RecordsTable.recentLimit { forgetRecent() }
         if let expiry = record.expiry, !record.isPermanent { firstExpiry = min(firstExpiry, expiry) }
-        kinds[RecordsTable.kind(of: record.key), default: Kind()].changed(record.key, isNew: old == nil)
+        kinds[RecordsTable.kind(of: record.key), default: Kind()].recordChange(record.key, isNew: old == nil)
     }
 
     private mutating func forgetRecent() {
         for (version, _) in recent.prefix(RecordsTable.recentLimit) {
-            before[version.node] = max(version.wall, before[version.node] ?? version.wall)
+            newestEvictedVersions[version.node] = max(version.wall, newestEvictedVersions[version.node] ?? version.wall)
         }
         recent.removeFirst(RecordsTable.recentLimit)
     }
@@ -91,12 +93,12 @@ struct RecordsTable: Sendable {
     static func kind(of key: String) -> String { String(key.unicodeScalars.prefix { $0 != "/" }) }
 
     /// Replaces the version vector with the one that was written to the file.
-    mutating func know(_ heads: [ReplicaID: WallTime]) { self.heads = heads }
+    mutating func replaceHeads(_ heads: [ReplicaID: WallTime]) { self.heads = heads }
 
     /// Advances a writer's head to `wall`. Returns false if the head is already there, or the vector has no room for
     /// the writer.
-    mutating func know(_ node: ReplicaID, through wall: WallTime) -> Bool {
-        guard wall > through(node) else { return false }
+    mutating func advanceHead(_ node: ReplicaID, through wall: WallTime) -> Bool {
+        guard wall > latestWriteTime(node) else { return false }
         if heads[node] == nil, heads.count >= RecordsTable.maximumOrigins {
             let writers = Set(records.values.lazy.map(\.version.node))
             let silent = heads.filter { !writers.contains($0.key) }.min { $0.value < $1.value }
@@ -112,7 +114,7 @@ struct RecordsTable: Sendable {
     mutating func forget(expiredBefore limit: WallTime) -> Bool {
         guard firstExpiry < limit else { return false }
         var expired: [ClusterRecord] = []
-        firstExpiry = ClusterRecords.latestWall
+        firstExpiry = ClusterRecords.maximumWallTime
         for record in records.values {
             guard let expiry = record.expiry, !record.isPermanent else { continue }
             if expiry < limit { expired.append(record) } else { firstExpiry = min(firstExpiry, expiry) }
@@ -128,7 +130,7 @@ struct RecordsTable: Sendable {
         budgets[.init(of: record.key)]?.add(count: -1, bytes: -record.size)
         let kind = RecordsTable.kind(of: record.key)
         kinds[kind]?.keys.remove(record.key)
-        kinds[kind]?.changes += 1
+        kinds[kind]?.changeCount += 1
     }
 
     // MARK: Replication
@@ -141,41 +143,42 @@ struct RecordsTable: Sendable {
     /// `digest.after`.
     func delta(for digest: RecordsDigest) -> RecordsDelta? {
         let mine = self.digest
-        guard !digest.covers(mine) || digest.after != nil else { return nil }
+        guard !digest.covers(mine) || digest.afterKeyHash != nil else { return nil }
         var known: [ReplicaID: WallTime] = [:]
         for head in digest.heads { known[head.node] = head.through }
         var lacking: [(place: UInt32, key: String)] = []
         func visit(at record: ClusterRecord) {
-            guard record.version.wall > known[record.version.node] ?? RecordsDigest.nothing else { return }
-            let place = RecordsDelta.place(of: record.key)
-            if digest.after.map({ place > $0 }) ?? true { lacking.append((place, record.key)) }
+            guard record.version.wall > known[record.version.node] ?? RecordsDigest.noWritesTime else { return }
+            let place = RecordsDelta.keyHash(of: record.key)
+            if digest.afterKeyHash.map({ place > $0 }) ?? true { lacking.append((place, record.key)) }
         }
-        if before.allSatisfy({ known[$0.key] ?? RecordsDigest.nothing >= $0.value }) {
+        if newestEvictedVersions.allSatisfy({ known[$0.key] ?? RecordsDigest.noWritesTime >= $0.value }) {
             for key in Set(recent.map(\.key)) { if let record = records[key] { visit(at: record) } }
         } else {
             for record in records.values { visit(at: record) }
         }
-        var delta = RecordsDelta(claims: mine.heads, after: digest.after, upTo: nil, records: [])
+        var delta = RecordsDelta(
+            senderHeads: mine.heads, afterKeyHash: digest.afterKeyHash, upToKeyHash: nil, records: [])
         var room = RecordsDelta.maximumBytes - mine.size
-        let end = nearest(&lacking, after: digest.after, filling: room)
+        let end = trimToLowestHashes(&lacking, after: digest.afterKeyHash, filling: room)
         lacking.sort { $0.place == $1.place ? $0.key < $1.key : $0.place < $1.place }
         for (place, key) in lacking {
             guard let record = records[key] else { continue }
             room -= record.size
             // Records with the same hash must stay in one part, and a part always has at least one record.
-            if room < 0, let last = delta.records.last.map({ RecordsDelta.place(of: $0.key) }), last < place {
-                delta.upTo = last
+            if room < 0, let last = delta.records.last.map({ RecordsDelta.keyHash(of: $0.key) }), last < place {
+                delta.upToKeyHash = last
                 break
             }
             delta.records.append(record)
         }
-        if delta.upTo == nil { delta.upTo = end }
+        if delta.upToKeyHash == nil { delta.upToKeyHash = end }
         return delta
     }
 
     /// Shortens a very long `lacking` list before it is sorted: keeps only the entries with the lowest hashes, provided that they
     /// fill a part. Returns the hash up to which the list is complete, or nil if nothing was dropped.
-    private func nearest(
+    private func trimToLowestHashes(
         _ lacking: inout [(place: UInt32, key: String)], after: UInt32?, filling room: Int
     ) -> UInt32? {
         // Twice the number of records that a part can hold. Hashes are uniform, so the range below selects about `enough` entries.

@@ -12,7 +12,7 @@ package struct ClusterSettings: Sendable {
     /// Whether a proved process death ends a promise before it expires.
     package var isFastFailover = true
     /// How many bytes of a journal file are sent in one message. A longer frame is sent on its own.
-    package var chunk: UInt64 = 256 << 10
+    package var chunkSize: UInt64 = 256 << 10
     /// The rate, in bytes per second, at which an owner copies a journal to a joining replica.
     package var healRate: UInt64 = 50 << 20
     package var disks = DiskConditions()
@@ -35,23 +35,23 @@ package struct ClusterSettings: Sendable {
     /// A claim that is not granted in this time is abandoned.
     package var claimTimeout: Duration { lease / 4 }
     /// The timeout for the stages of a claim that wait for another node's disk.
-    var grantTimeout: Duration { claimTimeout + disks.allowance }
+    var grantTimeout: Duration { claimTimeout + disks.extraGrantTimeout }
     /// Frames are resent to a replica that has acknowledged nothing for this long.
     package var resendInterval: Duration { lease / 4 }
 
     /// The delay between the claims of two candidates of adjacent rank.
     package static let rankDelay = Duration.milliseconds(150)
     /// How long a replica delays its own claim after it has supported another claimant.
-    package static let courtesyDelay = Duration.milliseconds(300)
+    package static let delayAfterSupportingClaim = Duration.milliseconds(300)
     /// The first retry delay after a probe was refused because of a promise that expires soon.
     package static let firstRetry = Duration.milliseconds(25)
     package static let maximumBackOff = Duration.seconds(2)
     /// A delivery may send the final dot of DATA only if at least this much of the lease remains.
-    package static let leaseGuard = Duration.milliseconds(200)
+    package static let leaseSafetyMargin = Duration.milliseconds(200)
 
     /// How long a replica's grant or renewal counts towards the owner's lease, from when the owner sent the request. It is shorter
     /// than the replica's promise by the tolerated clock drift: `lease · (1 − ε)`, ε = 10 %.
-    package static func counted(_ lease: Duration) -> Duration { lease * 9 / 10 }
+    package static func driftAdjustedLease(_ lease: Duration) -> Duration { lease * 9 / 10 }
 
     /// Whether mutations take effect: only in debug builds and in those for `ops/mutants`.
     package static var allowsMutations: Bool {

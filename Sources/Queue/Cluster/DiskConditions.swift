@@ -7,16 +7,16 @@ package struct DiskConditions: Hashable, Sendable {
     package var stalled: Set<ReplicaID> = []
     /// How long a write takes on this node's disk, and on the slowest disk that still works. Zero for disks that are
     /// not slow.
-    package var ownWait = Duration.zero
-    package var longestWait = Duration.zero
+    package var ownWriteLatency = Duration.zero
+    package var slowestWriteLatency = Duration.zero
     /// If true, this node stops renewing its leases, so that other nodes take over its journals.
-    package var isWithdrawn = false
+    package var suspendsLeaseRenewals = false
 
     package init() {}
 
     /// The extra time that a slow replica needs to answer a claim. Storing a promise takes two syncs, and may queue behind the five
     /// syncs that create a journal.
-    package var allowance: Duration { longestWait * 8 }
+    package var extraGrantTimeout: Duration { slowestWriteLatency * 8 }
 }
 
 extension ClusterNode {

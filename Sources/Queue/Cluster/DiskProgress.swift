@@ -16,11 +16,11 @@ package struct ProgressMark: Hashable, Comparable, Sendable {
 struct UncheckedVote: Hashable, Comparable, Sendable {
     var journal: JournalID
     var incarnation: UInt64
-    /// `DiskProgress.lost` at the time of the vote.
-    var lost: ProgressMark
+    /// `DiskProgress.highestLostMark` at the time of the vote.
+    var highestLostMark: ProgressMark
 
     static func < (a: UncheckedVote, b: UncheckedVote) -> Bool {
-        (a.journal, a.incarnation, a.lost) < (b.journal, b.incarnation, b.lost)
+        (a.journal, a.incarnation, a.highestLostMark) < (b.journal, b.incarnation, b.highestLostMark)
     }
 }
 
@@ -32,7 +32,7 @@ package struct DiskProgress: Hashable, Sendable {
     /// The last mark of each recent process on this disk, oldest first.
     package internal(set) var runs: [ProgressMark] = []
     /// The highest mark that this disk is known to have lost.
-    package internal(set) var lost = ProgressMark.zero
+    package internal(set) var highestLostMark = ProgressMark.zero
     /// This disk may have lost its copies of the journals that were opened before this time.
     var revertedAt: WallTime?
     var uncheckedVotes: Set<UncheckedVote> = []
@@ -49,7 +49,7 @@ package struct DiskProgress: Hashable, Sendable {
 
     package func write(to writer: inout ByteWriter) {
         writer.writeList(runs) { $0.write($1) }
-        writer.write(lost)
+        writer.write(highestLostMark)
         writer.write(revertedAt?.milliseconds ?? 0)
         writer.writeList(uncheckedVotes.sorted()) { $0.write($1) }
         writer.writeList(peers.sorted { $0.key < $1.key }) { writer, peer in
@@ -60,7 +60,7 @@ package struct DiskProgress: Hashable, Sendable {
 
     package init(from reader: inout ByteReader) throws(MalformedBytes) {
         runs = try reader.readList { reader throws(MalformedBytes) in try reader.readMark() }
-        lost = try reader.readMark()
+        highestLostMark = try reader.readMark()
         let time: Int64 = try reader.read()
         revertedAt = time == 0 ? nil : WallTime(milliseconds: time)
         uncheckedVotes = Set(try reader.readList { reader throws(MalformedBytes) in try reader.readVote() })
@@ -71,69 +71,72 @@ package struct DiskProgress: Hashable, Sendable {
     }
 }
 
-/// The part of `DiskProgress` that a node sends with each `PulseReply`.
+/// The part of `DiskProgress` that a node sends with each `HeartbeatReply`.
 package struct ProgressReport: Hashable, Sendable {
     /// The sender's `DiskProgress.runs`, as far as they are synced to its disk.
     var runs: [ProgressMark]
-    var lost: ProgressMark
+    var highestLostMark: ProgressMark
     var uncheckedVotes: [UncheckedVote]
     /// The last mark that the sender has seen of the receiver's disk.
-    var seen: ProgressMark
+    var lastSeenReceiverMark: ProgressMark
     /// The journals that the receiver asked about and that the sender has no frames of.
-    var unknown: [JournalID] = []
+    var unknownJournals: [JournalID] = []
 
     /// The journals in which the sender voted after a revert had removed `mark` from its disk, but before it knew of the revert.
     func journalsVotedIn(after mark: ProgressMark) -> [JournalID] {
         // Skip votes cast after this revert, or a later one, was repaired. Marks with no run between them belong to one revert.
         let snapshot = runs.last { $0 < mark }
         return uncheckedVotes.filter { vote in
-            vote.incarnation > mark.incarnation && vote.lost < mark && runs.last { $0 < vote.lost } != snapshot
+            vote.incarnation > mark.incarnation && vote.highestLostMark < mark
+                && runs.last { $0 < vote.highestLostMark } != snapshot
         }.map(\.journal)
     }
 
     func write(to writer: inout ByteWriter) {
         writer.writeList(runs) { $0.write($1) }
-        writer.write(lost)
+        writer.write(highestLostMark)
         writer.writeList(uncheckedVotes) { $0.write($1) }
-        writer.write(seen)
-        writer.writeList(unknown) { $0.write($1.ulid) }
+        writer.write(lastSeenReceiverMark)
+        writer.writeList(unknownJournals) { $0.write($1.ulid) }
     }
 }
 
 extension [ProgressMark] {
     /// Whether this write history includes `mark`. Also true for a mark older than the first run, which cannot be checked.
-    func reach(_ mark: ProgressMark) -> Bool {
+    func includes(_ mark: ProgressMark) -> Bool {
         mark.incarnation < first?.incarnation ?? .max || contains { $0.incarnation == mark.incarnation && $0 >= mark }
     }
 }
 
 extension ByteWriter {
     fileprivate mutating func write(_ mark: ProgressMark) {
-        writeVariable(mark.incarnation)
-        writeVariable(mark.step)
+        writeVarint(mark.incarnation)
+        writeVarint(mark.step)
     }
 
     fileprivate mutating func write(_ vote: UncheckedVote) {
         write(vote.journal.ulid)
-        writeVariable(vote.incarnation)
-        write(vote.lost)
+        writeVarint(vote.incarnation)
+        write(vote.highestLostMark)
     }
 }
 
 extension ByteReader {
     fileprivate mutating func readMark() throws(MalformedBytes) -> ProgressMark {
-        ProgressMark(incarnation: try readVariable(), step: try readVariable())
+        ProgressMark(incarnation: try readVarint(), step: try readVarint())
     }
 
     fileprivate mutating func readVote() throws(MalformedBytes) -> UncheckedVote {
-        UncheckedVote(journal: JournalID(try readULID()), incarnation: try readVariable(), lost: try readMark())
+        UncheckedVote(
+            journal: JournalID(try readULID()), incarnation: try readVarint(), highestLostMark: try readMark())
     }
 
     mutating func readProgressReport() throws(MalformedBytes) -> ProgressReport {
         ProgressReport(
-            runs: try readList { reader throws(MalformedBytes) in try reader.readMark() }, lost: try readMark(),
+            runs: try readList { reader throws(MalformedBytes) in try reader.readMark() },
+            highestLostMark: try readMark(),
             uncheckedVotes: try readList { reader throws(MalformedBytes) in try reader.readVote() },
-            seen: try readMark(),
-            unknown: try readList { reader throws(MalformedBytes) in JournalID(try reader.readULID()) })
+            lastSeenReceiverMark: try readMark(),
+            unknownJournals: try readList { reader throws(MalformedBytes) in JournalID(try reader.readULID()) })
     }
 }

@@ -15,22 +15,22 @@ package enum DiskRequest: Sendable {
     /// `end` is the copy's current end offset. Later requests do not wait for the compaction.
     indirect case compact(JournalID, checkpoint: Range<UInt64>, end: UInt64)
     /// Truncates the file to this length and syncs it.
-    case cut(JournalID, to: UInt64, DiskMark)
+    case truncate(JournalID, to: UInt64, DiskMark)
     /// Syncs a tombstone, then deletes the journal's copy and promise.
     case writeTombstone(Tombstone, DiskMark)
     case forgetTombstone(JournalID)
     /// Marks the copy as not whole, as start-up does after finding damage. Its grants then do not count towards a
     /// majority.
-    case damaged(JournalID)
-    /// Clears the `damaged` mark, because the copy has caught up.
-    case whole(JournalID)
+    case markDamaged(JournalID)
+    /// Clears the `markDamaged` mark, because the copy has caught up.
+    case clearDamagedMark(JournalID)
     /// Reads a range of a journal. Answered by `.read` with as many of the bytes as exist (`ReadRequest.frames`).
     indirect case read(ReadRequest)
     /// Rereads a journal's frames from the start up to this offset. Answered by `.scanned` with the same `scan` number.
     case scan(JournalID, scan: UInt64, upTo: UInt64)
     /// Renames the file to `*.damaged`, after its messages were moved to another journal.
     case setAside(JournalID)
-    /// Renames the file to `*.rescued`, so that its unfinished messages can be queued again. A `cut` to 0 or a burial follows.
+    /// Renames the file to `*.rescued`, so that its unfinished messages can be queued again. A `truncate` to 0 or a burial follows.
     case rescue(JournalID)
     /// Answered by `.progressStored`; only one may be in flight.
     indirect case storeProgress(DiskProgress)
@@ -44,8 +44,9 @@ package enum DiskRequest: Sendable {
     /// The journal that this request concerns, if any. Requests of the same journal are executed in order.
     package var journal: JournalID? {
         switch self {
-        case .storePromise(let journal, _, _), .write(let journal, _, _, _), .cut(let journal, _, _),
-            .forgetTombstone(let journal), .damaged(let journal), .whole(let journal), .scan(let journal, _, _),
+        case .storePromise(let journal, _, _), .write(let journal, _, _, _), .truncate(let journal, _, _),
+            .forgetTombstone(let journal), .markDamaged(let journal), .clearDamagedMark(let journal),
+            .scan(let journal, _, _),
             .setAside(let journal), .rescue(let journal), .writeWithGaps(let journal, _, _, _),
             .compact(let journal, _, _):
             journal
@@ -57,7 +58,7 @@ package enum DiskRequest: Sendable {
 
     package var mark: DiskMark? {
         switch self {
-        case .storePromise(_, _, let mark), .write(_, _, _, let mark), .cut(_, _, let mark),
+        case .storePromise(_, _, let mark), .write(_, _, _, let mark), .truncate(_, _, let mark),
             .writeTombstone(_, let mark):
             mark
         case .writeWithGaps(_, _, _, let mark): mark

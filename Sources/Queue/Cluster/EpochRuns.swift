@@ -53,7 +53,7 @@ package struct EpochRuns: Hashable, Sendable {
         }
     }
 
-    package mutating func cut(to offset: UInt64) {
+    package mutating func truncate(to offset: UInt64) {
         guard offset < end else { return }
         while let last = runs.indices.last {
             let start = last == 0 ? 0 : runs[last - 1].end

@@ -37,23 +37,23 @@ package struct Gossip: Sendable {
     /// The most keys per node. Each of up to 64 upstreams has four, and about a dozen more describe the node.
     static let maximumRecords = 512
 
-    private struct Known: Sendable {
+    private struct KnownNodeState: Sendable {
         var incarnation: UInt64
         var version: UInt64
         /// When the version last changed, by this node's clock.
-        var movedAt: Instant
+        var versionChangedAt: Instant
         /// The node's process was proved dead.
         var isDead = false
-        var hasMoved = false
+        var hasVersionChanged = false
         var records: [String: GossipRecord] = [:]
     }
 
     package let me: ReplicaID
-    private var nodes: [ReplicaID: Known] = [:]
+    private var nodes: [ReplicaID: KnownNodeState] = [:]
 
     package init(me: ReplicaID, incarnation: UInt64, at now: Instant) {
         self.me = me
-        nodes[me] = Known(incarnation: incarnation, version: 1, movedAt: now)
+        nodes[me] = KnownNodeState(incarnation: incarnation, version: 1, versionChangedAt: now)
     }
 
     // MARK: This node's own records
@@ -68,9 +68,9 @@ package struct Gossip: Sendable {
     }
 
     /// Increments this node's version before each heartbeat. Peers take the change as a sign that this node is alive.
-    package mutating func beat(at now: Instant) {
+    package mutating func advanceHeartbeat(at now: Instant) {
         nodes[me]?.version += 1
-        nodes[me]?.movedAt = now
+        nodes[me]?.versionChangedAt = now
     }
 
     // MARK: Records of all nodes
@@ -80,7 +80,9 @@ package struct Gossip: Sendable {
     package func values(of node: ReplicaID) -> [String: [UInt8]] { nodes[node]?.records.mapValues(\.value) ?? [:] }
 
     /// Returns the node's records that changed since `seen` (all, if it has restarted), and the `seen` value for the next call.
-    package func news(of node: ReplicaID, since seen: GossipDigest?) -> (records: [GossipRecord], seen: GossipDigest?) {
+    package func changedRecords(of node: ReplicaID, since seen: GossipDigest?) -> (
+        records: [GossipRecord], seen: GossipDigest?
+    ) {
         guard let known = nodes[node] else { return ([], nil) }
         let from = seen?.incarnation == known.incarnation ? seen?.version ?? 0 : 0
         let records = known.records.values.filter { $0.version > from }.sorted { $0.version < $1.version }
@@ -88,31 +90,33 @@ package struct Gossip: Sendable {
     }
 
     /// The time since the node's version last changed; nil for an unknown node.
-    package func silence(of node: ReplicaID, at now: Instant) -> Duration? { nodes[node].map { now - $0.movedAt } }
+    package func silence(of node: ReplicaID, at now: Instant) -> Duration? {
+        nodes[node].map { now - $0.versionChangedAt }
+    }
 
-    package var known: [ReplicaID] { nodes.keys.sorted() }
+    package var knownNodes: [ReplicaID] { nodes.keys.sorted() }
 
     package func isAlive(_ node: ReplicaID, within lease: Duration, at now: Instant) -> Bool {
         guard node != me else { return true }
         guard let known = nodes[node], !known.isDead else { return false }
-        return now - known.movedAt < lease
+        return now - known.versionChangedAt < lease
     }
 
     /// Whether the node's version has changed since it was first heard of. That first version may be of any age.
-    package func hasMoved(_ node: ReplicaID) -> Bool { nodes[node]?.hasMoved == true }
+    package func hasVersionChanged(_ node: ReplicaID) -> Bool { nodes[node]?.hasVersionChanged == true }
 
     package func live(within lease: Duration, at now: Instant) -> [ReplicaID] {
-        known.filter { isAlive($0, within: lease, at: now) }
+        knownNodes.filter { isAlive($0, within: lease, at: now) }
     }
 
     /// Marks a node as dead. Delayed gossip about the same incarnation does not revive it.
-    package mutating func died(_ node: ReplicaID) {
+    package mutating func markDead(_ node: ReplicaID) {
         guard node != me else { return }
         nodes[node]?.isDead = true
     }
 
-    /// Clears the mark of `died`, because the node has connected again.
-    package mutating func greeted(_ node: ReplicaID) { nodes[node]?.isDead = false }
+    /// Clears the mark of `markDead`, because the node has connected again.
+    package mutating func markConnected(_ node: ReplicaID) { nodes[node]?.isDead = false }
 
     /// Removes a node after `baton node forget`.
     package mutating func forget(_ node: ReplicaID) {
@@ -156,7 +160,8 @@ package struct Gossip: Sendable {
         for delta in deltas where delta.node != me {
             guard var known = nodes[delta.node] else {
                 guard nodes.count < Gossip.maximumNodes else { continue }
-                var fresh = Known(incarnation: delta.incarnation, version: delta.version, movedAt: now)
+                var fresh = KnownNodeState(
+                    incarnation: delta.incarnation, version: delta.version, versionChangedAt: now)
                 Gossip.merge(delta.records, into: &fresh.records)
                 nodes[delta.node] = fresh
                 continue
@@ -168,8 +173,8 @@ package struct Gossip: Sendable {
             }
             known.incarnation = delta.incarnation
             known.version = delta.version
-            known.movedAt = now
-            known.hasMoved = true
+            known.versionChangedAt = now
+            known.hasVersionChanged = true
             Gossip.merge(delta.records, into: &known.records)
             nodes[delta.node] = known
         }

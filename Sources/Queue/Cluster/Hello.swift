@@ -110,7 +110,7 @@ extension ByteReader {
 }
 
 /// Tracks the incarnation of each known peer, and decides whether to accept a `Hello`.
-package struct Acquaintances: Sendable {
+package struct HelloValidator: Sendable {
     package enum Refusal: Hashable, Sendable, Error {
         case otherCluster(String)
         case ourselves
@@ -145,14 +145,14 @@ package struct Acquaintances: Sendable {
     }
 
     /// Restores a peer's incarnation that an earlier process of this node had seen.
-    package mutating func recall(_ peer: ReplicaID, incarnation: UInt64) {
+    package mutating func restorePeer(_ peer: ReplicaID, incarnation: UInt64) {
         incarnations[peer] = max(incarnation, incarnations[peer] ?? 0)
     }
 
     package func knows(_ peer: ReplicaID) -> Bool { incarnations[peer] != nil }
 
     /// Validates a `Hello` and records its incarnation. `live` holds the peers that are alive according to gossip.
-    package mutating func greet(_ hello: Hello, live: some Collection<ReplicaID>) throws(Refusal) {
+    package mutating func accept(_ hello: Hello, live: some Collection<ReplicaID>) throws(Refusal) {
         guard hello.cluster == cluster else { throw .otherCluster(hello.cluster) }
         guard hello.from != me else { throw .ourselves }
         guard hello.toNode.isEmpty || hello.toNode == me.node, hello.toDisk ?? me.disk == me.disk else {

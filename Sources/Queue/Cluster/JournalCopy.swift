@@ -18,7 +18,7 @@ package struct JournalCopy: Sendable {
     /// Where the last gap that was found or received ends. Only committed frames are ever replaced by gaps.
     private(set) var lastGapEnd: UInt64 = 0
     /// Every replica set that a frame of this copy names, with that frame's end offset.
-    private var sets: [(end: UInt64, replicas: [ReplicaID])] = []
+    private var replicaSetHistory: [(end: UInt64, replicas: [ReplicaID])] = []
 
     package init() {}
 
@@ -26,25 +26,28 @@ package struct JournalCopy: Sendable {
     package var lastEpoch: UInt64 { runs.lastEpoch }
     package var isEmpty: Bool { end == 0 }
     /// The replica set `R(J)` according to this copy; nil while the copy is empty.
-    package var replicas: [ReplicaID]? { sets.last?.replicas }
+    package var replicas: [ReplicaID]? { replicaSetHistory.last?.replicas }
     /// Whether the replica set is smaller than an earlier one: a member was removed and not yet replaced.
-    package var isSetShrunk: Bool { sets.contains { $0.replicas.count > sets.last?.replicas.count ?? 0 } }
+    package var isSetShrunk: Bool {
+        replicaSetHistory.contains { $0.replicas.count > replicaSetHistory.last?.replicas.count ?? 0 }
+    }
     /// The member that the last change removed, if it removed exactly one.
     var lastRemoved: ReplicaID? {
-        guard let current = replicas, let previous = sets.dropLast().last?.replicas, previous.count == current.count + 1
+        guard let current = replicas, let previous = replicaSetHistory.dropLast().last?.replicas,
+            previous.count == current.count + 1
         else { return nil }
         return previous.first { !current.contains($0) }
     }
     /// Every disk that was ever in the journal's replica set. A tombstone lists them.
-    package var everyReplica: Set<ReplicaID> { Set(sets.lazy.flatMap(\.replicas)) }
+    package var everyReplica: Set<ReplicaID> { Set(replicaSetHistory.lazy.flatMap(\.replicas)) }
 
     /// Indexes the next frame that the scan at start-up found.
     package mutating func append(_ frame: ScannedFrame) {
         precondition(frame.offset == end, "a frame that does not follow the last one")
         runs.append(count: UInt64(frame.header.frameLength), epoch: frame.header.epoch)
         switch frame.record {
-        case .open(let open): sets.append((end, open.replicas))
-        case .replicas(let replicas): sets.append((end, replicas))
+        case .open(let open): replicaSetHistory.append((end, open.replicas))
+        case .replicas(let replicas): replicaSetHistory.append((end, replicas))
         case .retire: retiredEnd = end
         case .gap: lastGapEnd = end
         case .unknown: hasUnknownKinds = true
@@ -58,7 +61,9 @@ package struct JournalCopy: Sendable {
         for frame in frames {
             precondition(frame.offset == end, "a frame that does not follow the last one")
             runs.append(count: UInt64(frame.length), epoch: frame.epoch)
-            if let replicas = replicaSet(of: frame, in: bytes, from: index) { sets.append((end, replicas)) }
+            if let replicas = replicaSet(of: frame, in: bytes, from: index) {
+                replicaSetHistory.append((end, replicas))
+            }
             index += frame.storedLength
             if frame.isGap { lastGapEnd = end }
             if frame.kind == FrameKind.retire.rawValue { retiredEnd = end }
@@ -70,10 +75,10 @@ package struct JournalCopy: Sendable {
     /// tracks, such as `open`, `replicas` or `retire`.
     mutating func append(count: Int, epoch: UInt64) { runs.append(count: UInt64(count), epoch: epoch) }
 
-    package mutating func cut(to offset: UInt64) {
+    package mutating func truncate(to offset: UInt64) {
         guard offset < end else { return }
-        runs.cut(to: offset)
-        sets.removeAll { $0.end > offset }
+        runs.truncate(to: offset)
+        replicaSetHistory.removeAll { $0.end > offset }
         if let retired = retiredEnd, retired > offset { retiredEnd = nil }
         lastGapEnd = min(lastGapEnd, offset)
         generation += 1

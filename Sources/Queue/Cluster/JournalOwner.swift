@@ -8,7 +8,7 @@ package import Primitives
 /// §5.4.2).
 ///
 /// A replica's grant or renewal counts from the time when *this node sent* the request, and for a shorter time than the replica
-/// keeps its promise (`ClusterSettings.counted`). The lease is valid while the replicas that count are a majority. A single replica
+/// keeps its promise (`ClusterSettings.driftAdjustedLease`). The lease is valid while the replicas that count are a majority. A single replica
 /// is its own majority.
 package struct JournalOwner: Sendable {
     package enum Phase: Hashable, Sendable {
@@ -23,7 +23,7 @@ package struct JournalOwner: Sendable {
     package struct Joining: Hashable, Sendable {
         package let replica: ReplicaID
         package fileprivate(set) var durable: UInt64 = 0
-        fileprivate var countedUntil = Instant(nanoseconds: .min)
+        fileprivate var grantValidUntil = Instant(nanoseconds: .min)
     }
 
     package let journal: JournalID
@@ -32,7 +32,7 @@ package struct JournalOwner: Sendable {
     package private(set) var joining: Joining?
     private var declaredUnwantedAt: [ReplicaID: Instant] = [:]
     /// Where the last `replicas` frame of this epoch ends.
-    private var changedAt: UInt64 = 0
+    private var replicaSetChangeOffset: UInt64 = 0
     package let me: ReplicaID
     package private(set) var phase = Phase.takingOver
     package private(set) var epoch: UInt64
@@ -42,11 +42,11 @@ package struct JournalOwner: Sendable {
     /// The lease duration that this epoch's claim requested.
     package let lease: Duration
     /// The end of this epoch's first frame. Lower offsets are committed only together with it.
-    private var firstOwnEnd = UInt64.max
+    private var firstOwnFrameEnd = UInt64.max
     /// How far each replica holds the journal durably in this epoch, in the order of `replicas`.
     private var durable: [UInt64]
     /// Until when each replica's grant or renewal counts towards the lease, in the order of `replicas`.
-    private var countedUntil: [Instant]
+    private var grantValidUntil: [Instant]
 
     /// Creates the owner after a successful claim, when its own promise is stored and its copy is complete.
     ///
@@ -63,7 +63,7 @@ package struct JournalOwner: Sendable {
         self.lease = lease
         committed = 0
         durable = Array(repeating: 0, count: replicas.count)
-        countedUntil = replicas.map { bound[$0] ?? Instant(nanoseconds: .min) }
+        grantValidUntil = replicas.map { bound[$0] ?? Instant(nanoseconds: .min) }
     }
 
     package var majority: Int { replicas.count / 2 + 1 }
@@ -75,7 +75,7 @@ package struct JournalOwner: Sendable {
         precondition(phase == .takingOver || phase == .active, "only an owner appends, and nothing after `retire`")
         let offset = end
         end += UInt64(count)
-        if firstOwnEnd == .max { firstOwnEnd = end }
+        if firstOwnFrameEnd == .max { firstOwnFrameEnd = end }
         return offset
     }
 
@@ -85,12 +85,12 @@ package struct JournalOwner: Sendable {
     }
 
     /// Records that a replica has synced everything below `offset`. Returns true if the commit offset advanced.
-    package mutating func durable(at replica: ReplicaID, upTo offset: UInt64) -> Bool {
+    package mutating func recordDurable(at replica: ReplicaID, upTo offset: UInt64) -> Bool {
         if replica == joining?.replica { joining?.durable = offset }
         guard let index = replicas.firstIndex(of: replica) else { return false }
         precondition(offset <= end, "durable beyond what was appended")
         durable[index] = max(durable[index], offset)
-        return commit(own: firstOwnEnd)
+        return commit(own: firstOwnFrameEnd)
     }
 
     /// For the mutant `commit-any-epoch`: commits what a majority holds, regardless of the epoch that wrote it.
@@ -113,13 +113,13 @@ package struct JournalOwner: Sendable {
 
     /// Whether the set may change now: one member at a time, each change committed before the next, and none before
     /// this epoch has committed a frame of its own (Ongaro 2014, §4.1, and his correction of 10 July 2015).
-    package var mayChange: Bool { phase == .active && isChangeCommitted }
-    package var isChangeCommitted: Bool { committed >= changedAt }
+    package var mayChangeReplicaSet: Bool { phase == .active && isChangeCommitted }
+    package var isChangeCommitted: Bool { committed >= replicaSetChangeOffset }
 
     /// Whether to tell a disk to delete its copy. True if the disk is neither a replica nor joining, and the current replica set is
     /// committed.
     mutating func declaresUnwanted(_ replica: ReplicaID, at now: Instant) -> Bool {
-        guard mayChange, !replicas.contains(replica), joining?.replica != replica else { return false }
+        guard mayChangeReplicaSet, !replicas.contains(replica), joining?.replica != replica else { return false }
         // Keep the earliest time. The disk asks again after deleting its copy, and each new time would make `mayJoin` wait longer.
         declaredUnwantedAt[replica] = declaredUnwantedAt[replica] ?? now
         return true
@@ -140,15 +140,15 @@ package struct JournalOwner: Sendable {
 
     /// Whether the joining node has synced everything that is committed, and has renewed the lease.
     package func isJoined(at now: Instant) -> Bool {
-        joining.map { $0.durable >= committed && $0.countedUntil > now } ?? false
+        joining.map { $0.durable >= committed && $0.grantValidUntil > now } ?? false
     }
 
     /// Whether the lease would still be valid if the replica set were `set`.
     package func wouldHoldLease(with set: [ReplicaID], at now: Instant) -> Bool {
         let counted = set.count { replica in
             if replica == me { return true }
-            if let joining, joining.replica == replica { return joining.countedUntil > now }
-            return replicas.firstIndex(of: replica).map { countedUntil[$0] > now } ?? false
+            if let joining, joining.replica == replica { return joining.grantValidUntil > now }
+            return replicas.firstIndex(of: replica).map { grantValidUntil[$0] > now } ?? false
         }
         return counted > set.count / 2
     }
@@ -156,32 +156,34 @@ package struct JournalOwner: Sendable {
     /// Applies a new replica set as soon as its `replicas` frame is appended, committed or not (Ongaro 2014, §4.1).
     mutating func change(to set: [ReplicaID]) {
         let members = set.map { replica -> (durable: UInt64, countedUntil: Instant) in
-            if let index = replicas.firstIndex(of: replica) { return (durable[index], countedUntil[index]) }
+            if let index = replicas.firstIndex(of: replica) { return (durable[index], grantValidUntil[index]) }
             guard let joining, joining.replica == replica else { return (0, Instant(nanoseconds: .min)) }
-            return (joining.durable, joining.countedUntil)
+            return (joining.durable, joining.grantValidUntil)
         }
         if let joining, set.contains(joining.replica) { self.joining = nil }
         replicas = set
         durable = members.map(\.durable)
-        countedUntil = members.map(\.countedUntil)
-        changedAt = end
+        grantValidUntil = members.map(\.countedUntil)
+        replicaSetChangeOffset = end
     }
 
     // MARK: The lease
 
     /// Counts a replica towards the lease, because it answered a request that this node sent at `sentAt`.
-    mutating func bound(_ replica: ReplicaID, sentAt: Instant) {
-        let until = sentAt + ClusterSettings.counted(lease)
-        if let known = joining, known.replica == replica { joining?.countedUntil = max(known.countedUntil, until) }
+    mutating func recordLeaseRenewal(_ replica: ReplicaID, sentAt: Instant) {
+        let until = sentAt + ClusterSettings.driftAdjustedLease(lease)
+        if let known = joining, known.replica == replica {
+            joining?.grantValidUntil = max(known.grantValidUntil, until)
+        }
         guard let index = replicas.firstIndex(of: replica) else { return }
-        countedUntil[index] = max(countedUntil[index], until)
+        grantValidUntil[index] = max(grantValidUntil[index], until)
     }
 
     /// Whether the lease stays valid for at least `margin` (`protocol.md`, 'Lease'). The owner always counts itself, so
     /// the lease of a single replica never expires.
     package func holdsLease(for margin: Duration, at now: Instant) -> Bool {
         guard majority > 1 else { return true }
-        return counted(at: now + margin) >= majority
+        return validGrantCount(at: now + margin) >= majority
     }
 
     /// When the lease expires without further renewals; nil if it never expires.
@@ -190,16 +192,16 @@ package struct JournalOwner: Sendable {
         // The owner counts itself, so the lease ends when fewer than `majority - 1` other replicas still count.
         if majority == 2 {
             var last = Instant(nanoseconds: .min)
-            for index in replicas.indices where replicas[index] != me { last = max(last, countedUntil[index]) }
+            for index in replicas.indices where replicas[index] != me { last = max(last, grantValidUntil[index]) }
             return last
         }
-        let others = zip(replicas, countedUntil).filter { $0.0 != me }.map(\.1).sorted(by: >)
+        let others = zip(replicas, grantValidUntil).filter { $0.0 != me }.map(\.1).sorted(by: >)
         return others[majority - 2]
     }
 
-    private func counted(at instant: Instant) -> Int {
+    private func validGrantCount(at instant: Instant) -> Int {
         var count = 0
-        for (index, replica) in replicas.enumerated() where replica == me || countedUntil[index] > instant {
+        for (index, replica) in replicas.enumerated() where replica == me || grantValidUntil[index] > instant {
             count += 1
         }
         return count

@@ -8,19 +8,19 @@ package struct LateOutcomes: Sendable {
     /// The limit for all journals together. Further outcomes are dropped, and their messages remain uncertain.
     static let maximum = 100_000
 
-    private struct Place: Hashable, Sendable {
+    private struct OutcomeKey: Hashable, Sendable {
         var message: MessageID
         var recipient: UInt32
     }
 
-    private var journals: [JournalID: [Place: LateOutcome]] = [:]
+    private var journals: [JournalID: [OutcomeKey: LateOutcome]] = [:]
     package private(set) var count = 0
 
     /// Stores an outcome. Returns false if the table is full, or has one for this recipient from the same or a higher
     /// epoch.
     @discardableResult
     package mutating func keep(_ outcome: LateOutcome) -> Bool {
-        let place = Place(message: outcome.message, recipient: outcome.recipient)
+        let place = OutcomeKey(message: outcome.message, recipient: outcome.recipient)
         if let known = journals[outcome.journal]?[place] {
             guard outcome.epoch > known.epoch else { return false }
         } else {
@@ -35,7 +35,7 @@ package struct LateOutcomes: Sendable {
     package func usable(
         for message: MessageID, recipient: UInt32, in journal: JournalID, ownerEpoch epoch: UInt64
     ) -> LateOutcome? {
-        guard let found = journals[journal]?[Place(message: message, recipient: recipient)], found.epoch < epoch
+        guard let found = journals[journal]?[OutcomeKey(message: message, recipient: recipient)], found.epoch < epoch
         else { return nil }
         return found
     }
@@ -43,7 +43,7 @@ package struct LateOutcomes: Sendable {
     /// Discards a late outcome that an outcome frame of `epoch` supersedes. A frame of the same or an earlier epoch, as
     /// seen when a journal is rescanned, belongs to an earlier attempt and supersedes nothing.
     package mutating func drop(_ message: MessageID, recipient: UInt32, in journal: JournalID, before epoch: UInt64) {
-        let place = Place(message: message, recipient: recipient)
+        let place = OutcomeKey(message: message, recipient: recipient)
         guard let known = journals[journal]?[place], known.epoch < epoch else { return }
         journals[journal]?[place] = nil
         count -= 1

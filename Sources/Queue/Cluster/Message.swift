@@ -5,8 +5,8 @@ package import Primitives
 ///
 /// A `sentAt` instant is read from the requester's clock and echoed in the reply. It has no meaning on any other node.
 package enum Message: Hashable, Sendable {
-    case pulse(Pulse)
-    case pulseReply(PulseReply)
+    case pulse(Heartbeat)
+    case pulseReply(HeartbeatReply)
     case append(Append)
     case durable(Durable)
     case mismatch(Mismatch)
@@ -49,13 +49,13 @@ package struct JournalEpoch: Hashable, Sendable {
 }
 
 /// The heartbeat, sent eight times per lease. It carries the sender's gossip digest and the promises that it wants renewed.
-package struct Pulse: Hashable, Sendable {
+package struct Heartbeat: Hashable, Sendable {
     package var sentAt: Instant
     package var digest: [GossipDigest]
     package var renewals: [JournalEpoch]
 }
 
-package struct PulseReply: Hashable, Sendable {
+package struct HeartbeatReply: Hashable, Sendable {
     package struct Lost: Hashable, Sendable {
         package var journal: JournalID
         package var epoch: UInt64
@@ -138,7 +138,7 @@ package struct ClaimAnswers: Hashable, Sendable {
     }
 
     package enum Item: Hashable, Sendable {
-        case would(Offer)
+        case wouldGrant(Offer)
         case granted(Offer)
         case refused(JournalID, epoch: UInt64, promised: UInt64, expiresIn: Duration)
         case buried(JournalID)
@@ -201,11 +201,11 @@ package struct Ask: Hashable, Sendable {
     package var id: ULID
     /// How long the sender waits for the answer.
     package var timeout: Duration
-    package var what: [UInt8]
-    package init(id: ULID, timeout: Duration, what: [UInt8]) {
+    package var payload: [UInt8]
+    package init(id: ULID, timeout: Duration, payload: [UInt8]) {
         self.id = id
         self.timeout = timeout
-        self.what = what
+        self.payload = payload
     }
 }
 
@@ -213,11 +213,11 @@ package struct Answer: Hashable, Sendable {
     package var id: ULID
     package var part: UInt32
     package var hasMore: Bool
-    package var what: [UInt8]
-    package init(id: ULID, part: UInt32, hasMore: Bool, what: [UInt8]) {
+    package var payload: [UInt8]
+    package init(id: ULID, part: UInt32, hasMore: Bool, payload: [UInt8]) {
         self.id = id
         self.part = part
         self.hasMore = hasMore
-        self.what = what
+        self.payload = payload
     }
 }

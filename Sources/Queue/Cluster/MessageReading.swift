@@ -8,7 +8,7 @@ extension Message {
         switch kind {
         case .pulse:
             self = .pulse(
-                Pulse(
+                Heartbeat(
                     sentAt: try reader.readInstant(),
                     digest: try reader.readList { reader throws(MalformedBytes) in try reader.readDigest() },
                     renewals: try reader.readList { reader throws(MalformedBytes) in try reader.readJournalEpoch() }))
@@ -21,8 +21,8 @@ extension Message {
             let (journal, epoch, end) = try reader.readTriple()
             self = .mismatch(
                 Mismatch(
-                    journal: journal, epoch: epoch, end: end, hint: try reader.readCounter(),
-                    hintEpoch: try reader.readCounter()))
+                    journal: journal, epoch: epoch, end: end, hint: try reader.readOffsetOrEpoch(),
+                    hintEpoch: try reader.readOffsetOrEpoch()))
         case .fenced:
             let (journal, epoch, promised) = try reader.readTriple()
             self = .fenced(Fenced(journal: journal, epoch: epoch, promised: promised))
@@ -38,13 +38,14 @@ extension Message {
             let (journal, epoch, offset) = try reader.readTriple()
             self = .fetch(
                 Fetch(
-                    journal: journal, epoch: epoch, previousOffset: offset, previousEpoch: try reader.readCounter()))
+                    journal: journal, epoch: epoch, previousOffset: offset,
+                    previousEpoch: try reader.readOffsetOrEpoch()))
         case .fetched:
             let (journal, epoch, offset) = try reader.readTriple()
             self = .fetched(
                 Fetched(
-                    journal: journal, epoch: epoch, offset: offset, lastEpoch: try reader.readCounter(),
-                    end: try reader.readCounter(), isWhole: try reader.readFlag(), bytes: try reader.readBytes()))
+                    journal: journal, epoch: epoch, offset: offset, lastEpoch: try reader.readOffsetOrEpoch(),
+                    end: try reader.readOffsetOrEpoch(), isWhole: try reader.readFlag(), bytes: try reader.readBytes()))
         case .release:
             self = .release(try reader.readList { reader throws(MalformedBytes) in try reader.readJournalEpoch() })
         case .bury:
@@ -75,12 +76,12 @@ extension Message {
         case .ask:
             self = .ask(
                 Ask(
-                    id: try reader.readULID(), timeout: try reader.readDuration(), what: try reader.readBytes()))
+                    id: try reader.readULID(), timeout: try reader.readDuration(), payload: try reader.readBytes()))
         case .answer:
             self = .answer(
                 Answer(
                     id: try reader.readULID(), part: try reader.read(), hasMore: try reader.readFlag(),
-                    what: try reader.readBytes()))
+                    payload: try reader.readBytes()))
         case .recordsDigest: self = .recordsDigest(try RecordsDigest(from: &reader))
         case .recordsDelta: self = .recordsDelta(try RecordsDelta(from: &reader))
         case .store: self = .store(try reader.readBytes())
@@ -93,7 +94,7 @@ extension ByteReader {
     mutating func readList<T>(
         _ read: (inout ByteReader) throws(MalformedBytes) -> T
     ) throws(MalformedBytes) -> [T] {
-        let count = try readVariable()
+        let count = try readVarint()
         // Every item takes at least one byte.
         guard count <= UInt64(remaining) else { throw MalformedBytes("a list is longer than the message") }
         var items: [T] = []
@@ -122,35 +123,35 @@ extension ByteReader {
     }
 
     fileprivate mutating func readTriple() throws(MalformedBytes) -> (JournalID, UInt64, UInt64) {
-        (JournalID(try readULID()), try readCounter(), try readCounter())
+        (JournalID(try readULID()), try readOffsetOrEpoch(), try readOffsetOrEpoch())
     }
 
     fileprivate mutating func readJournalEpoch() throws(MalformedBytes) -> JournalEpoch {
-        JournalEpoch(JournalID(try readULID()), try readCounter())
+        JournalEpoch(JournalID(try readULID()), try readOffsetOrEpoch())
     }
 
     fileprivate mutating func readDigest() throws(MalformedBytes) -> GossipDigest {
-        GossipDigest(node: try readReplica(), incarnation: try readVariable(), version: try readVariable())
+        GossipDigest(node: try readReplica(), incarnation: try readVarint(), version: try readVarint())
     }
 
     fileprivate mutating func readDelta() throws(MalformedBytes) -> GossipDelta {
         GossipDelta(
-            node: try readReplica(), incarnation: try readVariable(), version: try readVariable(),
+            node: try readReplica(), incarnation: try readVarint(), version: try readVarint(),
             records: try readList { reader throws(MalformedBytes) in
                 GossipRecord(
-                    key: try reader.readText(), version: try reader.readVariable(), value: try reader.readBytes())
+                    key: try reader.readText(), version: try reader.readVarint(), value: try reader.readBytes())
             })
     }
 
-    fileprivate mutating func readHeartbeatReply() throws(MalformedBytes) -> PulseReply {
-        var reply = PulseReply(
+    fileprivate mutating func readHeartbeatReply() throws(MalformedBytes) -> HeartbeatReply {
+        var reply = HeartbeatReply(
             sentAt: try readInstant(),
             digest: try readList { reader throws(MalformedBytes) in try reader.readDigest() },
             deltas: try readList { reader throws(MalformedBytes) in try reader.readDelta() },
             renewed: try readList { reader throws(MalformedBytes) in try reader.readJournalEpoch() },
             lost: try readList { reader throws(MalformedBytes) in
                 let (journal, epoch, promised) = try reader.readTriple()
-                return PulseReply.Lost(journal: journal, epoch: epoch, promised: promised)
+                return HeartbeatReply.Lost(journal: journal, epoch: epoch, promised: promised)
             })
         if !isAtEnd {
             reply.unwanted = try readList { reader throws(MalformedBytes) in JournalID(try reader.readULID()) }
@@ -161,9 +162,10 @@ extension ByteReader {
 
     fileprivate mutating func readAppend() throws(MalformedBytes) -> Append {
         Append(
-            journal: JournalID(try readULID()), epoch: try readCounter(), lease: try readDuration(),
-            previousOffset: try readCounter(), previousEpoch: try readCounter(), committed: try readCounter(),
-            ownerEnd: try readCounter(), bytes: try readBytes())
+            journal: JournalID(try readULID()), epoch: try readOffsetOrEpoch(), lease: try readDuration(),
+            previousOffset: try readOffsetOrEpoch(), previousEpoch: try readOffsetOrEpoch(),
+            committed: try readOffsetOrEpoch(),
+            ownerEnd: try readOffsetOrEpoch(), bytes: try readBytes())
     }
 
     fileprivate mutating func readFingerprint() throws(MalformedBytes) -> Fingerprint {
@@ -178,7 +180,7 @@ extension ByteReader {
             sentAt: try readInstant(),
             items: try readList { reader throws(MalformedBytes) in
                 ClaimRequest.Item(
-                    journal: JournalID(try reader.readULID()), epoch: try reader.readCounter(),
+                    journal: JournalID(try reader.readULID()), epoch: try reader.readOffsetOrEpoch(),
                     lease: try reader.readDuration())
             })
     }
@@ -186,12 +188,12 @@ extension ByteReader {
     fileprivate mutating func readOffer() throws(MalformedBytes) -> ClaimAnswers.Offer {
         let (journal, epoch, lastEpoch) = try readTriple()
         return ClaimAnswers.Offer(
-            journal: journal, epoch: epoch, lastEpoch: lastEpoch, end: try readCounter(), isWhole: try readFlag())
+            journal: journal, epoch: epoch, lastEpoch: lastEpoch, end: try readOffsetOrEpoch(), isWhole: try readFlag())
     }
 
     fileprivate mutating func readClaimAnswer() throws(MalformedBytes) -> ClaimAnswers.Item {
         switch try read(UInt8.self) {
-        case 1: return .would(try readOffer())
+        case 1: return .wouldGrant(try readOffer())
         case 2: return .granted(try readOffer())
         case 3:
             let (journal, epoch, promised) = try readTriple()

@@ -19,8 +19,8 @@ extension Message {
             writer.writeList(reply.renewed) { $1.write(to: &$0) }
             writer.writeList(reply.lost) { writer, lost in
                 writer.write(lost.journal.ulid)
-                writer.writeVariable(lost.epoch)
-                writer.writeVariable(lost.promised)
+                writer.writeVarint(lost.epoch)
+                writer.writeVarint(lost.promised)
             }
             // Optional trailing fields, which older releases ignore.
             guard !reply.unwanted.isEmpty || reply.progress != nil else { break }
@@ -28,25 +28,25 @@ extension Message {
             reply.progress?.write(to: &writer)
         case .append(let append):
             writer.write(append.journal.ulid)
-            writer.writeVariable(append.epoch)
+            writer.writeVarint(append.epoch)
             writer.write(append.lease.nanoseconds)
-            writer.writeVariable(append.previousOffset)
-            writer.writeVariable(append.previousEpoch)
-            writer.writeVariable(append.committed)
-            writer.writeVariable(append.ownerEnd)
+            writer.writeVarint(append.previousOffset)
+            writer.writeVarint(append.previousEpoch)
+            writer.writeVarint(append.committed)
+            writer.writeVarint(append.ownerEnd)
             writer.writeString(append.bytes)
         case .durable(let durable): writer.write(durable.journal, durable.epoch, durable.end)
         case .mismatch(let mismatch):
             writer.write(mismatch.journal, mismatch.epoch, mismatch.end)
-            writer.writeVariable(mismatch.hint)
-            writer.writeVariable(mismatch.hintEpoch)
+            writer.writeVarint(mismatch.hint)
+            writer.writeVarint(mismatch.hintEpoch)
         case .fenced(let fenced): writer.write(fenced.journal, fenced.epoch, fenced.promised)
         case .buried(let journal): writer.write(journal.ulid)
         case .probe(let request), .claim(let request):
             writer.write(request.sentAt.nanoseconds)
             writer.writeList(request.items) { writer, item in
                 writer.write(item.journal.ulid)
-                writer.writeVariable(item.epoch)
+                writer.writeVarint(item.epoch)
                 writer.write(item.lease.nanoseconds)
             }
         case .claimAnswers(let answers):
@@ -54,11 +54,11 @@ extension Message {
             writer.writeList(answers.items) { $1.write(to: &$0) }
         case .fetch(let fetch):
             writer.write(fetch.journal, fetch.epoch, fetch.previousOffset)
-            writer.writeVariable(fetch.previousEpoch)
+            writer.writeVarint(fetch.previousEpoch)
         case .fetched(let fetched):
             writer.write(fetched.journal, fetched.epoch, fetched.offset)
-            writer.writeVariable(fetched.lastEpoch)
-            writer.writeVariable(fetched.end)
+            writer.writeVarint(fetched.lastEpoch)
+            writer.writeVarint(fetched.end)
             writer.write(UInt8(fetched.isWhole ? 1 : 0))
             writer.writeString(fetched.bytes)
         case .release(let epochs): writer.writeList(epochs) { $1.write(to: &$0) }
@@ -83,12 +83,12 @@ extension Message {
         case .ask(let ask):
             writer.write(ask.id)
             writer.write(ask.timeout.nanoseconds)
-            writer.writeString(ask.what)
+            writer.writeString(ask.payload)
         case .answer(let answer):
             writer.write(answer.id)
             writer.write(answer.part)
             writer.write(UInt8(answer.hasMore ? 1 : 0))
-            writer.writeString(answer.what)
+            writer.writeString(answer.payload)
         case .recordsDigest(let digest): digest.write(to: &writer)
         case .recordsDelta(let delta): delta.write(to: &writer)
         case .store(let bytes): writer.writeString(bytes)
@@ -100,7 +100,7 @@ extension Message {
 extension ClaimAnswers.Item {
     fileprivate func write(to writer: inout ByteWriter) {
         switch self {
-        case .would(let offer):
+        case .wouldGrant(let offer):
             writer.write(UInt8(1))
             offer.write(to: &writer)
         case .granted(let offer):
@@ -120,7 +120,7 @@ extension ClaimAnswers.Item {
 extension ClaimAnswers.Offer {
     fileprivate func write(to writer: inout ByteWriter) {
         writer.write(journal, epoch, lastEpoch)
-        writer.writeVariable(end)
+        writer.writeVarint(end)
         writer.write(UInt8(isWhole ? 1 : 0))
     }
 }
@@ -128,26 +128,26 @@ extension ClaimAnswers.Offer {
 extension JournalEpoch {
     fileprivate func write(to writer: inout ByteWriter) {
         writer.write(journal.ulid)
-        writer.writeVariable(epoch)
+        writer.writeVarint(epoch)
     }
 }
 
 extension GossipDigest {
     fileprivate func write(to writer: inout ByteWriter) {
         writer.write(node)
-        writer.writeVariable(incarnation)
-        writer.writeVariable(version)
+        writer.writeVarint(incarnation)
+        writer.writeVarint(version)
     }
 }
 
 extension GossipDelta {
     fileprivate func write(to writer: inout ByteWriter) {
         writer.write(node)
-        writer.writeVariable(incarnation)
-        writer.writeVariable(version)
+        writer.writeVarint(incarnation)
+        writer.writeVarint(version)
         writer.writeList(records) { writer, record in
             writer.writeString(record.key)
-            writer.writeVariable(record.version)
+            writer.writeVarint(record.version)
             writer.writeString(record.value)
         }
     }
@@ -155,7 +155,7 @@ extension GossipDelta {
 
 extension ByteWriter {
     mutating func writeList<T>(_ items: [T], _ write: (inout ByteWriter, T) -> Void) {
-        writeVariable(UInt64(items.count))
+        writeVarint(UInt64(items.count))
         for item in items { write(&self, item) }
     }
 
@@ -172,7 +172,7 @@ extension ByteWriter {
 
     fileprivate mutating func write(_ journal: JournalID, _ first: UInt64, _ second: UInt64) {
         write(journal.ulid)
-        writeVariable(first)
-        writeVariable(second)
+        writeVarint(first)
+        writeVarint(second)
     }
 }

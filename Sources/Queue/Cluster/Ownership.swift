@@ -7,20 +7,20 @@ internal import Primitives
 struct Ownership: Sendable {
     /// The most unacknowledged bytes per replica. A replica that falls further behind is sent chunks of the file, paced by its
     /// acknowledgements.
-    static let window: UInt64 = 8 << 20
+    static let maximumUnacknowledgedBytes: UInt64 = 8 << 20
 
     struct Progress: Sendable {
         /// The offset to resend from after a timeout: the last acknowledged one, or the last guess at where the copies
         /// match.
-        var base: UInt64
-        var next: UInt64
+        var resendOffset: UInt64
+        var nextSendOffset: UInt64
         /// When the replica last answered, or the resend timer last fired.
-        var movedAt: Instant
+        var lastActivityAt: Instant
         var isReading = false
         /// The commit offset that the replica was last told.
         var announcedCommit: UInt64 = 0
         /// The replica has restarted, and has not yet reported what its copy holds.
-        var isUnsure = false
+        var isCopyStateUnknown = false
     }
 
     var owner: JournalOwner
@@ -37,7 +37,7 @@ struct Ownership: Sendable {
         unsentOffset = owner.end
         unsentPreviousEpoch = lastEpoch
         for replica in owner.replicas where replica != owner.me {
-            peers[replica] = Progress(base: owner.end, next: owner.end, movedAt: now)
+            peers[replica] = Progress(resendOffset: owner.end, nextSendOffset: owner.end, lastActivityAt: now)
         }
     }
 

@@ -10,14 +10,14 @@ package struct ProcessWatch: Sendable {
     package static let interval = Duration.milliseconds(10)
     package static let timeout = Duration.milliseconds(300)
     /// The timeout of one test connection.
-    package static let connectLimit = Duration.milliseconds(300)
+    package static let connectTimeout = Duration.milliseconds(300)
 
     package enum End: Hashable, Sendable {
         case endOfFile, reset
         case closedByUs, timedOut
     }
 
-    package enum Knock: Hashable, Sendable {
+    package enum PortProbeResult: Hashable, Sendable {
         case refused
         /// The connection was accepted, but closed before `Hello`.
         case endedEarly
@@ -32,7 +32,7 @@ package struct ProcessWatch: Sendable {
         /// The connection ended with EOF or a reset, but the test was inconclusive and may be repeated.
         case ended(incarnation: UInt64)
         /// If `asking`, a test connection is in progress. Otherwise the next one begins at `next`.
-        case knocking(incarnation: UInt64, since: Instant, next: Instant, asking: Bool)
+        case probingPort(incarnation: UInt64, since: Instant, next: Instant, asking: Bool)
         case dead(incarnation: UInt64)
         /// The connection was closed locally or timed out. That proves nothing, so no test connection is made.
         case closed(incarnation: UInt64)
@@ -40,15 +40,15 @@ package struct ProcessWatch: Sendable {
 
     package enum Verdict: Hashable, Sendable {
         case nothing
-        /// The caller must make a test connection to the peer now, and report the result to `knocked`.
-        case knock
+        /// The caller must make a test connection to the peer now, and report the result to `handlePortProbeResult`.
+        case probePort
         /// The process with this incarnation, and every earlier one, is dead.
         case dead(incarnation: UInt64, byGreeting: Bool)
     }
 
     package private(set) var state = State.unknown
 
-    package mutating func greeted(incarnation: UInt64) -> Verdict {
+    package mutating func handleHello(incarnation: UInt64) -> Verdict {
         let earlier = lastIncarnation
         state = .connected(incarnation: incarnation)
         guard let earlier, incarnation > earlier else { return .nothing }
@@ -56,34 +56,34 @@ package struct ProcessWatch: Sendable {
     }
 
     /// Handles the end of the last connection to the peer.
-    package mutating func ended(_ end: End, at now: Instant) -> Verdict {
+    package mutating func handleDisconnect(_ end: End, at now: Instant) -> Verdict {
         guard case .connected(let incarnation) = state else { return .nothing }
         switch end {
         case .closedByUs, .timedOut:
             state = .closed(incarnation: incarnation)
             return .nothing
         case .endOfFile, .reset:
-            state = .knocking(incarnation: incarnation, since: now, next: now, asking: true)
-            return .knock
+            state = .probingPort(incarnation: incarnation, since: now, next: now, asking: true)
+            return .probePort
         }
     }
 
     /// Repeats an inconclusive test connection, because another node wants to claim the peer's journals.
-    package mutating func asked(at now: Instant) -> Verdict {
+    package mutating func retryPortProbe(at now: Instant) -> Verdict {
         guard case .ended(let incarnation) = state else { return .nothing }
-        state = .knocking(incarnation: incarnation, since: now, next: now, asking: true)
-        return .knock
+        state = .probingPort(incarnation: incarnation, since: now, next: now, asking: true)
+        return .probePort
     }
 
-    package mutating func knocked(_ result: Knock, at now: Instant) -> Verdict {
-        guard case .knocking(let incarnation, let since, _, true) = state else { return .nothing }
+    package mutating func handlePortProbeResult(_ result: PortProbeResult, at now: Instant) -> Verdict {
+        guard case .probingPort(let incarnation, let since, _, true) = state else { return .nothing }
         switch result {
         case .refused:
             state = .dead(incarnation: incarnation)
             return .dead(incarnation: incarnation, byGreeting: false)
         case .endedEarly where now - since < ProcessWatch.timeout:
             let next = now + ProcessWatch.interval
-            state = .knocking(incarnation: incarnation, since: since, next: next, asking: false)
+            state = .probingPort(incarnation: incarnation, since: since, next: next, asking: false)
         case .endedEarly, .hung, .greeted:
             // After `.greeted`, the peer's `Hello` arrives as a separate event.
             state = .ended(incarnation: incarnation)
@@ -92,20 +92,22 @@ package struct ProcessWatch: Sendable {
     }
 
     package mutating func tick(at now: Instant) -> Verdict {
-        guard case .knocking(let incarnation, let since, let next, false) = state, now >= next else { return .nothing }
-        state = .knocking(incarnation: incarnation, since: since, next: next, asking: true)
-        return .knock
+        guard case .probingPort(let incarnation, let since, let next, false) = state, now >= next else {
+            return .nothing
+        }
+        state = .probingPort(incarnation: incarnation, since: since, next: next, asking: true)
+        return .probePort
     }
 
     package var deadline: Instant? {
-        guard case .knocking(_, _, let next, false) = state else { return nil }
+        guard case .probingPort(_, _, let next, false) = state else { return nil }
         return next
     }
 
     private var lastIncarnation: UInt64? {
         switch state {
         case .unknown: nil
-        case .connected(let incarnation), .ended(let incarnation), .knocking(let incarnation, _, _, _),
+        case .connected(let incarnation), .ended(let incarnation), .probingPort(let incarnation, _, _, _),
             .dead(let incarnation), .closed(let incarnation):
             incarnation
         }

@@ -27,8 +27,8 @@ package struct Replica: Sendable {
     /// An action that is deferred until the disk has synced.
     enum DeferredAction: Sendable {
         indirect case send(ReplicaID, Message)
-        case ownPromise(epoch: UInt64)
-        case ownBytes(epoch: UInt64, end: UInt64)
+        case confirmOwnPromise(epoch: UInt64)
+        case acknowledgeOwnWrite(epoch: UInt64, end: UInt64)
         case caughtUp(generation: UInt64)
         case copyComplete(epoch: UInt64)
     }
@@ -48,7 +48,7 @@ package struct Replica: Sendable {
     package internal(set) var committed: UInt64 = 0
     /// The commit offset as of the last time that this copy had all of the owner's frames. Unlike `committed`, it guarantees that
     /// this copy also has every `cancel` frame that the owner had written by then for a message accepted below the offset.
-    package internal(set) var settled: UInt64 = 0
+    package internal(set) var committedWhenCaughtUp: UInt64 = 0
     var abandonedDisks: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, as of the start of the last claim.
     var currentNodes: [ReplicaID]?
@@ -61,14 +61,14 @@ package struct Replica: Sendable {
     /// The other replicas have buried and forgotten the journal.
     var isObsolete = false
     /// The replica set of a journal that is being opened and has no `open` frame yet.
-    var opening: [ReplicaID]?
+    var initialReplicas: [ReplicaID]?
 
     // The timing of this node's next claim.
     var backOff = BackOff()
     var notBefore = Instant(nanoseconds: .min)
     var supportedOtherClaimAt: Instant?
     /// The highest epoch that any replica is known to have promised.
-    var highestSeen: UInt64 = 0
+    var highestSeenEpoch: UInt64 = 0
     /// The last release that this process received. It is cleared when the releasing owner is proved dead.
     var lastRelease: (epoch: UInt64, owner: ReplicaID)?
     /// A `Release` of an epoch that this node never promised, because this node was down. If this node takes the journal over, it
@@ -77,8 +77,8 @@ package struct Replica: Sendable {
     /// The replica that should claim first when this epoch is released.
     var nominee: (epoch: UInt64, successor: ReplicaID)?
 
-    private var asked = DiskMark(0)
-    private var durable = DiskMark(0)
+    private var lastRequestedMark = DiskMark(0)
+    private var durableMark = DiskMark(0)
     private var promiseMark = DiskMark(0)
     private var deferred = Deque<(mark: DiskMark, what: DeferredAction)>()
 
@@ -105,7 +105,7 @@ package struct Replica: Sendable {
     mutating func promisedEpochInPlace() -> UInt64 { promisedEpoch }
 
     /// The replica set `R(J)`: the one that the copy names, or else the one that the journal is being opened with.
-    package var replicas: [ReplicaID] { copy.replicas ?? opening ?? [] }
+    package var replicas: [ReplicaID] { copy.replicas ?? initialReplicas ?? [] }
 
     /// The replicas that vote on claims: all except those that the operator has abandoned (`protocol.md`, 'Lost majority') and
     /// those in `lostHalf`.
@@ -141,12 +141,12 @@ package struct Replica: Sendable {
     package var hasSameOwner: Bool { ownerIncarnation != 0 && promisedEpoch == copy.lastEpoch }
 
     /// Whether this disk is outside the replica set: it was removed, or never finished joining.
-    var isOutsideReplicaSet: Bool { opening == nil && !replicas.contains(me) }
+    var isOutsideReplicaSet: Bool { initialReplicas == nil && !replicas.contains(me) }
 
     /// Whether the promise expired at least a lease ago without a new owner. The copy may have been removed from the
     /// set while this node was down.
     func isLongOwnerless(at now: Instant) -> Bool {
-        guard case .follower = role, !copy.isEmpty, let promise, let ended = endedAt(now) else { return false }
+        guard case .follower = role, !copy.isEmpty, let promise, let ended = promiseEndedAt(now) else { return false }
         return now - ended >= promise.lease
     }
 
@@ -157,60 +157,61 @@ package struct Replica: Sendable {
     // MARK: Disk requests
 
     private mutating func nextMark() -> DiskMark {
-        asked.number += 1
-        return asked
+        lastRequestedMark.number += 1
+        return lastRequestedMark
     }
 
     mutating func store(_ promise: Promise, _ turn: inout ClusterTurn) {
         promiseMark = nextMark()
-        turn.ask(disk: .storePromise(journal, promise, promiseMark))
+        turn.addRequest(disk: .storePromise(journal, promise, promiseMark))
     }
 
-    mutating func isWaitingForDisk() -> Bool { durable < asked }
+    mutating func isWaitingForDisk() -> Bool { durableMark < lastRequestedMark }
 
-    var isPromiseDurable: Bool { durable >= promiseMark }
+    var isPromiseDurable: Bool { durableMark >= promiseMark }
 
     mutating func write(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {
-        turn.ask(disk: .write(journal, offset: offset, bytes, nextMark()))
+        turn.addRequest(disk: .write(journal, offset: offset, bytes, nextMark()))
     }
 
     mutating func writeWithGaps(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {
         // Write the `open` frame separately, because only a plain `write` creates the file.
         let first = offset == 0 ? frameLength(bytes, of: journal, at: 0) ?? 0 : 0
         if first > 0 { write(Array(bytes[..<first]), at: 0, &turn) }
-        turn.ask(disk: .writeWithGaps(journal, offset: offset + UInt64(first), Array(bytes[first...]), nextMark()))
+        turn.addRequest(
+            disk: .writeWithGaps(journal, offset: offset + UInt64(first), Array(bytes[first...]), nextMark()))
     }
 
-    mutating func cut(to offset: UInt64, _ turn: inout ClusterTurn) {
+    mutating func truncate(to offset: UInt64, _ turn: inout ClusterTurn) {
         // Treat gaps as committed: frames that were rewritten inside a gap could never be read.
         let committed = offset == 0 ? committed : max(committed, copy.lastGapEnd)
         guard offset >= committed else {
-            return turn.ask(
+            return turn.addRequest(
                 .stop("journal \(journal): asked to truncate at \(offset), below the committed offset (\(committed))"))
         }
         guard offset < copy.end else { return }
-        copy.cut(to: offset)
-        if !turn.settings.has(.noCut) { turn.ask(disk: .cut(journal, to: offset, nextMark())) }
-        turn.effects.append(.unwound(journal, to: offset))
+        copy.truncate(to: offset)
+        if !turn.settings.has(.noCut) { turn.addRequest(disk: .truncate(journal, to: offset, nextMark())) }
+        turn.effects.append(.truncated(journal, to: offset))
     }
 
     mutating func writeTombstone(_ tombstone: Tombstone, _ turn: inout ClusterTurn) -> DiskMark {
         let mark = nextMark()
-        turn.ask(disk: .writeTombstone(tombstone, mark))
+        turn.addRequest(disk: .writeTombstone(tombstone, mark))
         return mark
     }
 
     /// Performs the action once all disk requests made so far are durable.
     mutating func afterSync(_ what: DeferredAction, _ turn: inout ClusterTurn) {
-        if durable == asked { return perform(what, &turn) }
-        deferred.append((asked, what))
+        if durableMark == lastRequestedMark { return perform(what, &turn) }
+        deferred.append((lastRequestedMark, what))
     }
 
     /// Handles the disk's report that all requests up to `mark` are durable, and performs the actions that waited for
     /// them.
-    package mutating func stored(through mark: DiskMark, _ turn: inout ClusterTurn) {
-        durable = max(durable, min(mark, asked))
-        while let first = deferred.first, first.mark <= durable {
+    package mutating func handleStored(through mark: DiskMark, _ turn: inout ClusterTurn) {
+        durableMark = max(durableMark, min(mark, lastRequestedMark))
+        while let first = deferred.first, first.mark <= durableMark {
             _ = deferred.popFirst()
             perform(first.what, &turn)
         }
@@ -219,25 +220,25 @@ package struct Replica: Sendable {
     private mutating func perform(_ what: DeferredAction, _ turn: inout ClusterTurn) {
         switch what {
         case .send(let peer, let message): turn.send(message, to: peer)
-        case .ownPromise(let epoch): ownPromiseStored(epoch, &turn)
-        case .ownBytes(let epoch, let end): ownBytesDurable(epoch, upTo: end, &turn)
+        case .confirmOwnPromise(let epoch): ownPromiseStored(epoch, &turn)
+        case .acknowledgeOwnWrite(let epoch, let end): ownBytesDurable(epoch, upTo: end, &turn)
         case .caughtUp(let generation):
-            if generation == copy.generation { becomeWhole(&turn) }
+            if generation == copy.generation { clearDamagedMark(&turn) }
         case .copyComplete(let epoch): copyCompleted(epoch, &turn)
         }
     }
 
-    mutating func becomeWhole(_ turn: inout ClusterTurn) {
+    mutating func clearDamagedMark(_ turn: inout ClusterTurn) {
         guard !copy.isWhole else { return }
         copy.isWhole = true
-        turn.ask(disk: .whole(journal))
+        turn.addRequest(disk: .clearDamagedMark(journal))
     }
 
     // MARK: Time
 
     /// When the promise stopped binding; nil while it binds. After a restart, a promise to another node binds for its
     /// full lease.
-    func endedAt(_ now: Instant) -> Instant? {
+    func promiseEndedAt(_ now: Instant) -> Instant? {
         switch promiseState {
         case .free: return upSince
         case .ended(let at): return at

@@ -8,7 +8,8 @@ internal import Primitives
 /// at the first frame whose epoch differs, and never truncates matching frames. It acknowledges the end of *this
 /// message's* frames, not the end of its copy.
 extension Replica {
-    mutating func appended(_ append: Append, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn) {
+    mutating func handleAppend(_ append: Append, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn)
+    {
         guard append.epoch >= promisedEpoch || turn.settings.has(.appendNoEpoch) else {
             return afterSync(
                 .send(sender, .fenced(Fenced(journal: journal, epoch: append.epoch, promised: promisedEpoch))), &turn)
@@ -20,7 +21,7 @@ extension Replica {
         appendedAt = turn.now
         // `follow` steps down from a lower epoch. If this node still owns the journal, the sender owns the same epoch.
         if case .owning = role {
-            return turn.ask(.stop("journal \(journal): epoch \(append.epoch) has two owners"))
+            return turn.addRequest(.stop("journal \(journal): epoch \(append.epoch) has two owners"))
         }
 
         let previous = copy.runs.epoch(endingAt: append.previousOffset)
@@ -29,9 +30,9 @@ extension Replica {
         }
         store(frames, of: append.bytes, &turn)
         let reached = frames.last?.end ?? append.previousOffset
-        if turn.settings.has(.cutAlways) { cut(to: reached, &turn) }
+        if turn.settings.has(.cutAlways) { truncate(to: reached, &turn) }
         committed = max(committed, min(append.committed, reached))
-        if reached >= append.ownerEnd { (settled, caughtUpAt) = (committed, turn.now) }
+        if reached >= append.ownerEnd { (committedWhenCaughtUp, caughtUpAt) = (committed, turn.now) }
         if !copy.isWhole {
             let goal = turn.settings.has(.repairToCommitted) ? append.committed : append.ownerEnd
             if reached >= goal { afterSync(.caughtUp(generation: copy.generation), &turn) }
@@ -60,7 +61,7 @@ extension Replica {
         let followed = Promise(epoch: append.epoch, owner: sender, lease: append.lease)
         promise = followed
         promiseState = .binding(until: turn.now)
-        highestSeen = max(highestSeen, append.epoch)
+        highestSeenEpoch = max(highestSeenEpoch, append.epoch)
         if !turn.settings.has(.appendPromiseUnsynced) { store(followed, &turn) }
     }
 
@@ -74,14 +75,15 @@ extension Replica {
             // This copy may already have the first frames that the gap replaces. Keep them, and shorten the gap to the rest.
             let start = copy.runs.end(of: missing[0].epoch, from: missing[0].offset)
             guard start + UInt64(FrameHeader.size) <= missing[0].end else {
-                return turn.ask(.stop("journal \(journal): a peer's gap ends within a frame, at \(missing[0].end)"))
+                return turn.addRequest(
+                    .stop("journal \(journal): a peer's gap ends within a frame, at \(missing[0].end)"))
             }
             let gap = Gap(start..<missing[0].end, epoch: missing[0].epoch)
             (missing[0].offset, missing[0].length) = (start, gap.range.count)
             tail.replaceSubrange(..<FrameHeader.size, with: gap.frame(of: journal))
         }
         let start = missing[0].offset
-        if difference != nil { cut(to: start, &turn) }
+        if difference != nil { truncate(to: start, &turn) }
         guard start == copy.end else { return }
         copy.append(missing, in: tail, at: start)
         if copy.lastGapEnd > start { writeWithGaps(tail, at: start, &turn) } else { write(tail, at: start, &turn) }
@@ -96,11 +98,11 @@ extension Replica {
         // Mark the empty copy as damaged, or its vote could elect a claimant with an outdated replica set and outdated frames.
         if !turn.settings.has(.removedVotes) {
             copy.isWhole = false
-            turn.ask(disk: .damaged(journal))
+            turn.addRequest(disk: .markDamaged(journal))
         }
         committed = 0
-        settled = 0
-        cut(to: 0, &turn)
+        committedWhenCaughtUp = 0
+        truncate(to: 0, &turn)
     }
 
     private func mismatch(at offset: UInt64, _ epoch: UInt64) -> Message {
@@ -115,7 +117,7 @@ extension Replica {
 
     /// Answers `Fetch` only while the promise is to this claimant, which guarantees that the copy has not changed since
     /// the grant.
-    mutating func fetching(_ fetch: Fetch, by claimant: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleFetch(_ fetch: Fetch, by claimant: ReplicaID, _ turn: inout ClusterTurn) {
         guard mayFetch(fetch.epoch, claimant, turn) else {
             let fenced = Fenced(journal: journal, epoch: fetch.epoch, promised: promisedEpoch)
             return afterSync(.send(claimant, .fenced(fenced)), &turn)
@@ -123,16 +125,17 @@ extension Replica {
         guard copy.runs.epoch(endingAt: fetch.previousOffset) == fetch.previousEpoch else {
             return turn.send(mismatch(at: fetch.previousOffset, fetch.epoch), to: claimant)
         }
-        turn.ask(
+        turn.addRequest(
             disk: .read(
                 ReadRequest(
                     journal: journal, epoch: fetch.epoch, generation: copy.generation, offset: fetch.previousOffset,
-                    count: Int(min(copy.end - fetch.previousOffset, turn.settings.chunk)),
+                    count: Int(min(copy.end - fetch.previousOffset, turn.settings.chunkSize)),
                     purpose: .fetch(by: claimant))))
     }
 
-    mutating func fetchRead(_ request: ReadRequest, _ bytes: [UInt8], by claimant: ReplicaID, _ turn: inout ClusterTurn)
-    {
+    mutating func handleReadForFetch(
+        _ request: ReadRequest, _ bytes: [UInt8], by claimant: ReplicaID, _ turn: inout ClusterTurn
+    ) {
         guard mayFetch(request.epoch, claimant, turn), request.generation == copy.generation else { return }
         let frames = walkFrames(bytes, of: journal, at: request.offset)
         if frames.isEmpty, request.offset < copy.end { return readWholeFrame(request, bytes, &turn) }
@@ -151,10 +154,11 @@ extension Replica {
     func readWholeFrame(_ request: ReadRequest, _ bytes: [UInt8], _ turn: inout ClusterTurn) {
         guard let length = frameLength(bytes, of: journal, at: request.offset), length > request.count else {
             // A valid frame must start here: either the scan at start-up found it, or this process wrote it.
-            return turn.ask(.stop("journal \(journal): the bytes at \(request.offset) differ from those written"))
+            return turn.addRequest(
+                .stop("journal \(journal): the bytes at \(request.offset) differ from those written"))
         }
         var longer = request
         longer.count = length
-        turn.ask(disk: .read(longer))
+        turn.addRequest(disk: .read(longer))
     }
 }

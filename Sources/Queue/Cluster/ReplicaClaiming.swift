@@ -6,17 +6,18 @@ internal import Primitives
 /// its copy from the best one that was granted. Any failure releases the claim, and the next one starts after a delay.
 extension Replica {
     /// How far the epoch jumps in a claim that leaves lost disks out.
-    package static let epochsAfterLoss: UInt64 = 1 << 20
+    package static let epochJumpAfterDiskLoss: UInt64 = 1 << 20
 
     /// Starts a claim. `probesFirst` is false for a new journal: no other node knows it, so it needs no probe.
     mutating func startClaim(probesFirst: Bool = true, _ turn: inout ClusterTurn) {
         guard case .follower = role, replicas.contains(me) else { return }
         let members = members
         // Disks left out of `members` may have promised higher epochs to each other, so choose an epoch far above those.
-        let epoch = max(promisedEpoch, highestSeen) + (members.count < replicas.count ? Replica.epochsAfterLoss : 1)
+        let epoch =
+            max(promisedEpoch, highestSeenEpoch) + (members.count < replicas.count ? Replica.epochJumpAfterDiskLoss : 1)
         guard case .grant = verdict(on: epoch, for: me, turn) else { return }
         if turn.settings.has(.resumeEpoch), promise?.owner == me, promiseState == .ended(at: upSince) {
-            return resume(&turn)
+            return resumeOldEpoch(&turn)
         }
         let claim = Claim(
             epoch: epoch, lease: turn.settings.lease, replicas: members, stage: .probing(would: [me]),
@@ -29,12 +30,12 @@ extension Replica {
     }
 
     /// For the mutant `resume-epoch`: a restarted owner continues in its old epoch.
-    private mutating func resume(_ turn: inout ClusterTurn) {
+    private mutating func resumeOldEpoch(_ turn: inout ClusterTurn) {
         var claim = Claim(
             epoch: promisedEpoch, lease: turn.settings.lease, replicas: replicas, stage: .completing,
             deadline: .distantFuture, probedAt: turn.now)
         for replica in replicas where replica != me {
-            claim.bound[replica] = turn.now + ClusterSettings.counted(claim.lease)
+            claim.grantValidUntil[replica] = turn.now + ClusterSettings.driftAdjustedLease(claim.lease)
         }
         becomeOwner(claim, replicas, &turn)
     }
@@ -42,7 +43,7 @@ extension Replica {
     private mutating func promiseSelf(_ claim: Claim, _ turn: inout ClusterTurn) {
         // Recheck the grant rule: the previous owner may have renewed this replica's promise since the probe.
         guard verdict(on: claim.epoch, for: me, turn) == .grant || turn.settings.has(.selfGrantUnchecked) else {
-            return giveUp(&turn)
+            return abandonClaim(&turn)
         }
         var claim = claim
         claim.stage = .promising
@@ -51,11 +52,11 @@ extension Replica {
         let own = Promise(epoch: claim.epoch, owner: me, lease: claim.lease)
         promise = own
         promiseState = .ended(at: turn.now)
-        highestSeen = max(highestSeen, claim.epoch)
+        highestSeenEpoch = max(highestSeenEpoch, claim.epoch)
         recordVote(claim.epoch, &turn)
         if turn.settings.has(.ownPromiseUnsynced) { return ownPromiseStored(claim.epoch, &turn) }
         store(own, &turn)
-        afterSync(.ownPromise(epoch: claim.epoch), &turn)
+        afterSync(.confirmOwnPromise(epoch: claim.epoch), &turn)
     }
 
     /// Sends `Claim` to the other replicas, now that this node's own promise is synced.
@@ -65,12 +66,12 @@ extension Replica {
         claim.deadline = turn.now + turn.settings.grantTimeout
         claim.grants[me] = offer(epoch, turn)
         role = .claiming(claim)
-        ask(claim.replicas, &turn)
+        sendClaimRequests(claim.replicas, &turn)
         evaluateGrants(&turn)
     }
 
     /// Sends `Claim` to the members of `set` that have not been asked yet.
-    private mutating func ask(_ set: [ReplicaID], _ turn: inout ClusterTurn) {
+    private mutating func sendClaimRequests(_ set: [ReplicaID], _ turn: inout ClusterTurn) {
         guard case .claiming(var claim) = role else { return }
         for replica in set where replica != me && claim.askedAt[replica] == nil {
             claim.askedAt[replica] = turn.now
@@ -81,18 +82,18 @@ extension Replica {
 
     // MARK: Answers
 
-    mutating func answered(
+    mutating func handleClaimAnswer(
         _ item: ClaimAnswers.Item, sentAt: Instant, by replica: ReplicaID, _ turn: inout ClusterTurn
     ) {
         guard case .claiming(var claim) = role, replica != me else { return }
-        if case .would(let offer) = item, offer.epoch == claim.epoch, sentAt == claim.witnessesAskedAt {
-            claim.witnessed[replica] = offer
+        if case .wouldGrant(let offer) = item, offer.epoch == claim.epoch, sentAt == claim.witnessesAskedAt {
+            claim.witnessOffers[replica] = offer
             role = .claiming(claim)
             return evaluateGrants(&turn)
         }
         guard claim.replicas.contains(replica) || claim.askedAt[replica] != nil else { return }
         switch (item, claim.stage) {
-        case (.would(let offer), .probing(var would)):
+        case (.wouldGrant(let offer), .probing(var would)):
             guard offer.epoch == claim.epoch, sentAt == claim.probedAt else { return }
             would.insert(replica)
             claim.stage = .probing(would: would)
@@ -110,7 +111,7 @@ extension Replica {
             (.refused(_, claim.epoch, let promised, let expiresIn), .asking):
             // Ignore a refusal from a replica that has already granted: it only answers a duplicate of the same claim.
             guard claim.grants[replica] == nil, claim.replicas.contains(replica) else { return }
-            highestSeen = max(highestSeen, promised)
+            highestSeenEpoch = max(highestSeenEpoch, promised)
             claim.refusals[replica] = promised < claim.epoch ? expiresIn : .zero
             // The refusing replica may soon learn that the owner is gone, so retry the probe early instead of waiting for the other
             // answers.
@@ -118,7 +119,7 @@ extension Replica {
                 claim.deadline = min(claim.deadline, turn.now + ClusterSettings.firstRetry)
             }
             role = .claiming(claim)
-            if claim.isMajorityImpossible { giveUp(&turn) }
+            if claim.isMajorityImpossible { abandonClaim(&turn) }
         default: return
         }
     }
@@ -132,14 +133,14 @@ extension Replica {
             let (empty, half) = (replicas.compactMap { claim.grants[$0] }.filter { $0.end == 0 }, replicas.count / 2)
             if empty.count(where: \.isWhole) > half { return markObsolete(rescuing: false, &turn) }
             // Exactly half of an even-sized set also overlaps every majority, unless the replica set has since changed.
-            let isLastCopy = claim.grants.merging(claim.witnessed) { grant, _ in grant }
+            let isLastCopy = claim.grants.merging(claim.witnessOffers) { grant, _ in grant }
                 .allSatisfy { $0.key == me || $0.value.end == 0 }
             if isReverted, empty.count > half || isLastCopy && empty.count * 2 == replicas.count {
                 return markObsolete(rescuing: true, &turn)
             }
         }
-        if let better = claim.betterWitness(me, turn.settings) { return ask([better], &turn) }
-        let best = claim.best(me, turn.settings)
+        if let better = claim.betterWitness(me, turn.settings) { return sendClaimRequests([better], &turn) }
+        let best = claim.bestReplica(me, turn.settings)
         guard best != me, let offer = claim.grants[best] else {
             claim.stage = .completing
             role = .claiming(claim)
@@ -161,7 +162,7 @@ extension Replica {
     /// the lost half would be a majority of the previous replica set (`protocol.md`, 'Lost half').
     private func memberToRestore(_ claim: Claim, _ turn: ClusterTurn) -> ReplicaID? {
         guard !lostHalf.isEmpty, !turn.settings.has(.halfWithoutRemoved), let removed = copy.lastRemoved,
-            (claim.grants[removed] ?? claim.witnessed[removed])?.isWhole == true
+            (claim.grants[removed] ?? claim.witnessOffers[removed])?.isWhole == true
         else { return nil }
         return removed
     }
@@ -176,7 +177,9 @@ extension Replica {
     /// Probes the witnesses when every member has granted, but the members are only half of the set or have too few undamaged
     /// copies. The witnesses must confirm that they know of no other replica set.
     private mutating func askWitnesses(_ turn: inout ClusterTurn) {
-        if case .claiming(let claim) = role, let removed = memberToRestore(claim, turn) { ask([removed], &turn) }
+        if case .claiming(let claim) = role, let removed = memberToRestore(claim, turn) {
+            sendClaimRequests([removed], &turn)
+        }
         guard case .claiming(var claim) = role, claim.witnessesAskedAt == nil, claim.isGranted(byAll: members),
             let witnesses
         else { return }
@@ -195,19 +198,19 @@ extension Replica {
             .fetch(Fetch(journal: journal, epoch: epoch, previousOffset: offset, previousEpoch: previous)), to: source)
     }
 
-    mutating func fetchMismatch(_ mismatch: Mismatch, from source: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleFetchMismatch(_ mismatch: Mismatch, from source: ReplicaID, _ turn: inout ClusterTurn) {
         guard case .claiming(let claim) = role, claim.epoch == mismatch.epoch,
             case .fetching(source, _) = claim.stage
         else { return }
         fetch(from: source, at: copy.runs.boundary(for: mismatch), claim.epoch, &turn)
     }
 
-    mutating func fetched(_ fetched: Fetched, from source: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleFetched(_ fetched: Fetched, from source: ReplicaID, _ turn: inout ClusterTurn) {
         guard case .claiming(var claim) = role, claim.epoch == fetched.epoch,
             case .fetching(source, let offer) = claim.stage
         else { return }
         // The source's copy must be exactly what its grant reported; it may have been damaged since.
-        guard isAsGranted(fetched, offer, turn) else { return giveUp(&turn) }
+        guard isAsGranted(fetched, offer, turn) else { return abandonClaim(&turn) }
         let frames = walkFrames(fetched.bytes, of: journal, at: fetched.offset)
         let newest = turn.settings.has(.fetchUnfenced) ? .max : offer.lastEpoch
         guard let previous = copy.runs.epoch(endingAt: fetched.offset),
@@ -217,7 +220,7 @@ extension Replica {
         let reached = frames.last?.end ?? fetched.offset
         let takesLess = turn.settings.has(.fetchUnchecked) || turn.settings.has(.fetchUnfenced)
         if reached < offer.end, !(takesLess && fetched.bytes.isEmpty) {
-            guard !fetched.bytes.isEmpty else { return giveUp(&turn) }
+            guard !fetched.bytes.isEmpty else { return abandonClaim(&turn) }
             claim.deadline = turn.now + turn.settings.grantTimeout
             role = .claiming(claim)
             return fetch(from: source, at: reached, claim.epoch, &turn)
@@ -238,14 +241,14 @@ extension Replica {
     mutating func copyCompleted(_ epoch: UInt64, _ turn: inout ClusterTurn) {
         guard case .claiming(var claim) = role, claim.epoch == epoch, case .completing = claim.stage else { return }
         let set = members
-        guard set.contains(me) else { return giveUp(&turn) }
+        guard set.contains(me) else { return abandonClaim(&turn) }
         guard isGranted(claim, by: set, turn) else {
             claim.replicas = set
             claim.stage = .asking
             claim.deadline = turn.now + turn.settings.grantTimeout
             claim.grants[me] = offer(epoch, turn)
             role = .claiming(claim)
-            ask(set, &turn)
+            sendClaimRequests(set, &turn)
             return askWitnesses(&turn)
         }
         becomeOwner(claim, memberToRestore(claim, turn).map { replicas + [$0] } ?? set, &turn)
@@ -254,11 +257,11 @@ extension Replica {
     private mutating func becomeOwner(_ claim: Claim, _ set: [ReplicaID], _ turn: inout ClusterTurn) {
         let owner = JournalOwner(
             granted: journal, replicas: set, me: me, epoch: claim.epoch, lease: claim.lease, end: copy.end,
-            bound: claim.bound)
+            bound: claim.grantValidUntil)
         guard owner.holdsLease(for: .zero, at: turn.now) || turn.settings.has(.minorityClaim) else {
             return awaitRenewals(claim, &turn)
         }
-        becomeWhole(&turn)
+        clearDamagedMark(&turn)
         caughtUpAt = turn.now
         backOff.reset()
         role = .owning(Ownership(owner: owner, lastEpoch: copy.lastEpoch, at: turn.now))
@@ -267,7 +270,7 @@ extension Replica {
 
     /// Waits for renewals when the grants' lease has expired because of slow disks, since a new claim would be just as late.
     private mutating func awaitRenewals(_ claim: Claim, _ turn: inout ClusterTurn) {
-        guard turn.settings.disks.longestWait > .zero else { return giveUp(&turn) }
+        guard turn.settings.disks.slowestWriteLatency > .zero else { return abandonClaim(&turn) }
         var claim = claim
         claim.stage = .renewing
         claim.deadline = turn.now + claim.lease
@@ -277,7 +280,7 @@ extension Replica {
     mutating func completeIfRenewed(_ turn: inout ClusterTurn) {
         guard case .claiming(var claim) = role, case .renewing = claim.stage else { return }
         let (set, now) = (members, turn.now)
-        guard set.count(where: { $0 == me || claim.bound[$0] ?? now > now }) > set.count / 2 else { return }
+        guard set.count(where: { $0 == me || claim.grantValidUntil[$0] ?? now > now }) > set.count / 2 else { return }
         claim.stage = .completing
         role = .claiming(claim)
         copyCompleted(claim.epoch, &turn)
@@ -293,16 +296,16 @@ extension Replica {
     // MARK: Failure
 
     /// Abandons the claim, releases its grants, and sets the delay before the next claim.
-    mutating func giveUp(_ turn: inout ClusterTurn) {
+    mutating func abandonClaim(_ turn: inout ClusterTurn) {
         guard case .claiming(let claim) = role else { return }
         stepDown(.claimFailed, &turn)
         var isProbe = false
         if case .probing = claim.stage { isProbe = true }
         let delay =
             if let last = claim.refusals.values.max(), last > .zero, isProbe || claim.isMajorityImpossible {
-                backOff.promiseEndsSoon(in: last)
+                backOff.nextDelayForPromiseEnding(in: last)
             } else {
-                backOff.failed(chance: jitter(claim.epoch))
+                backOff.nextDelayAfterFailure(chance: jitter(claim.epoch))
             }
         notBefore = turn.now + delay
     }
@@ -315,7 +318,7 @@ extension Replica {
     }
 
     mutating func claimTick(_ turn: inout ClusterTurn) {
-        if case .claiming(let claim) = role, turn.now >= claim.deadline { giveUp(&turn) }
+        if case .claiming(let claim) = role, turn.now >= claim.deadline { abandonClaim(&turn) }
     }
 }
 
@@ -330,6 +333,7 @@ extension Claim {
     ) {
         grants[replica] = offer
         let from = settings.has(.countFromReceipt) ? now : sentAt
-        bound[replica] = max(bound[replica] ?? Instant(nanoseconds: .min), from + ClusterSettings.counted(lease))
+        grantValidUntil[replica] = max(
+            grantValidUntil[replica] ?? Instant(nanoseconds: .min), from + ClusterSettings.driftAdjustedLease(lease))
     }
 }

@@ -24,26 +24,26 @@ extension Replica {
             let left = owner.leaseEnd.map { $0 - turn.now } ?? owner.lease
             return .refuse(expiresIn: max(left, .zero))
         }
-        guard endedAt(turn.now) == nil else { return .grant }
+        guard promiseEndedAt(turn.now) == nil else { return .grant }
         guard case .binding(let until) = promiseState else { return .grant }
         return .refuse(expiresIn: max(max(until, upSince + promise.lease) - turn.now, .zero))
     }
 
     /// Answers one item of a `Probe`. It stores nothing and grants nothing.
-    mutating func probed(
+    mutating func handleProbe(
         _ item: ClaimRequest.Item, by claimant: ReplicaID, _ turn: inout ClusterTurn
     ) -> ClaimAnswers.Item {
         switch verdict(on: item.epoch, for: claimant, turn) {
         case .grant:
             supportedOtherClaimAt = turn.now
-            return .would(offer(item.epoch, turn))
+            return .wouldGrant(offer(item.epoch, turn))
         case .refuse(let expiresIn):
             return .refused(journal, epoch: item.epoch, promised: promisedEpoch, expiresIn: expiresIn)
         }
     }
 
     /// Grants or refuses a claim. A grant is sent only after the copy and the promise are synced.
-    mutating func claimed(
+    mutating func handleClaim(
         _ item: ClaimRequest.Item, sentAt: Instant, by claimant: ReplicaID, incarnation: UInt64,
         _ turn: inout ClusterTurn
     ) {
@@ -62,7 +62,7 @@ extension Replica {
         promiseState = .binding(until: turn.now + item.lease)
         ownerIncarnation = incarnation
         supportedOtherClaimAt = turn.now
-        highestSeen = max(highestSeen, item.epoch)
+        highestSeenEpoch = max(highestSeenEpoch, item.epoch)
         recordVote(item.epoch, &turn)
         if turn.settings.has(.promiseUnsynced) {
             turn.send(answer, to: claimant)
@@ -109,7 +109,7 @@ extension Replica {
     // MARK: Ending a promise early
 
     /// Handles `Release`, which ends a promise only if it comes from the promised owner of that epoch.
-    mutating func released(_ epoch: UInt64, by sender: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleRelease(_ epoch: UInt64, by sender: ReplicaID, _ turn: inout ClusterTurn) {
         if epoch > promise?.epoch ?? 0 { unpromisedRelease = (epoch, sender) }
         guard let promise, promise.epoch == epoch, promise.owner != me else { return }
         guard promise.owner == sender || turn.settings.has(.releaseAnySender) else { return }
@@ -119,7 +119,8 @@ extension Replica {
 
     /// Ends the promise to a node whose processes up to `incarnation` are dead. `epoch` is the epoch that was promised to it when
     /// the refused test connection began; nil if a `Hello` from its restarted process proved the death.
-    mutating func died(_ node: ReplicaID, incarnation: UInt64, epoch: UInt64?, _ turn: inout ClusterTurn) {
+    mutating func handleProcessDeath(_ node: ReplicaID, incarnation: UInt64, epoch: UInt64?, _ turn: inout ClusterTurn)
+    {
         if lastRelease?.owner == node { lastRelease = nil }
         if unpromisedRelease?.owner == node { unpromisedRelease = nil }
         guard let promise, promise.owner == node, node != me, ownerIncarnation <= incarnation else { return }
@@ -128,6 +129,6 @@ extension Replica {
     }
 
     private mutating func endPromise(_ turn: ClusterTurn) {
-        if case .binding = promiseState, endedAt(turn.now) == nil { promiseState = .ended(at: turn.now) }
+        if case .binding = promiseState, promiseEndedAt(turn.now) == nil { promiseState = .ended(at: turn.now) }
     }
 }

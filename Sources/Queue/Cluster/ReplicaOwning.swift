@@ -10,7 +10,7 @@ extension Replica {
     /// Appends complete frames of this node's epoch to the journal. `flush` sends them at the end of the turn.
     mutating func append(_ bytes: [UInt8], hasClusterFrames: Bool, _ turn: inout ClusterTurn) {
         guard case .owning(var ownership) = role else { preconditionFailure("only an owner appends") }
-        assert(isOwn(bytes, ownership.owner), "not whole frames of this epoch")
+        assert(areFramesOfOwnEpoch(bytes, ownership.owner), "not whole frames of this epoch")
         if ownership.unsent.count + bytes.count > Append.maximumBytes {
             role = .owning(ownership)
             flush(&turn)
@@ -45,10 +45,10 @@ extension Replica {
         role = .owning(ownership)
         write(bytes, at: start, &turn)
         if turn.settings.has(.ownSyncAssumed) { return ownBytesDurable(epoch, upTo: copy.end, &turn) }
-        afterSync(.ownBytes(epoch: epoch, end: copy.end), &turn)
+        afterSync(.acknowledgeOwnWrite(epoch: epoch, end: copy.end), &turn)
     }
 
-    private func isOwn(_ bytes: [UInt8], _ owner: JournalOwner) -> Bool {
+    private func areFramesOfOwnEpoch(_ bytes: [UInt8], _ owner: JournalOwner) -> Bool {
         let frames = walkFrames(bytes, of: journal, at: owner.end)
         return frames.last?.end == owner.end + UInt64(bytes.count) && frames.allSatisfy { $0.epoch == owner.epoch }
     }
@@ -61,8 +61,9 @@ extension Replica {
         var behind: [ReplicaID] = []
         for (replica, var progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
             // Send directly only to an up-to-date replica, and only what fits one message. Otherwise send the file in chunks.
-            guard progress.next == ownership.unsentOffset, !progress.isReading,
-                end - progress.base <= Ownership.window, ownership.unsent.count <= Append.maximumBytes
+            guard progress.nextSendOffset == ownership.unsentOffset, !progress.isReading,
+                end - progress.resendOffset <= Ownership.maximumUnacknowledgedBytes,
+                ownership.unsent.count <= Append.maximumBytes
             else {
                 behind.append(replica)
                 continue
@@ -72,7 +73,7 @@ extension Replica {
                 previousOffset: ownership.unsentOffset, previousEpoch: ownership.unsentPreviousEpoch,
                 committed: ownership.owner.committed, ownerEnd: end, bytes: ownership.unsent)
             turn.send(.append(append), to: replica)
-            progress.next = end
+            progress.nextSendOffset = end
             progress.announcedCommit = append.committed
             ownership.peers[replica] = progress
         }
@@ -80,44 +81,47 @@ extension Replica {
         ownership.unsentOffset = end
         ownership.unsentPreviousEpoch = copy.lastEpoch
         role = .owning(ownership)
-        for replica in behind { pump(replica, &turn) }
+        for replica in behind { readNextCatchUpChunk(replica, &turn) }
     }
 
     /// Starts reading the next chunk of the file for a lagging replica, if its window and the heal rate allow it.
-    private mutating func pump(_ replica: ReplicaID, _ turn: inout ClusterTurn) {
+    private mutating func readNextCatchUpChunk(_ replica: ReplicaID, _ turn: inout ClusterTurn) {
         guard case .owning(var ownership) = role, let progress = ownership.peers[replica], !progress.isReading,
-            progress.next < ownership.unsentOffset, progress.next - progress.base < Ownership.window,
+            progress.nextSendOffset < ownership.unsentOffset,
+            progress.nextSendOffset - progress.resendOffset < Ownership.maximumUnacknowledgedBytes,
             !ownership.isPaused(replica, at: turn.now)
         else { return }
         ownership.peers[replica]?.isReading = true
         role = .owning(ownership)
-        turn.ask(
+        turn.addRequest(
             disk: .read(
                 ReadRequest(
-                    journal: journal, epoch: ownership.owner.epoch, generation: copy.generation, offset: progress.next,
-                    count: Int(min(ownership.unsentOffset - progress.next, turn.settings.chunk)),
+                    journal: journal, epoch: ownership.owner.epoch, generation: copy.generation,
+                    offset: progress.nextSendOffset,
+                    count: Int(min(ownership.unsentOffset - progress.nextSendOffset, turn.settings.chunkSize)),
                     purpose: .append(to: replica))))
     }
 
-    mutating func appendRead(_ request: ReadRequest, _ bytes: [UInt8], to replica: ReplicaID, _ turn: inout ClusterTurn)
-    {
+    mutating func handleReadForAppend(
+        _ request: ReadRequest, _ bytes: [UInt8], to replica: ReplicaID, _ turn: inout ClusterTurn
+    ) {
         guard case .owning(var ownership) = role, ownership.owner.epoch == request.epoch,
             request.generation == copy.generation, ownership.peers[replica]?.isReading == true
         else { return }
         let frames = walkFrames(bytes, of: journal, at: request.offset)
         guard let last = frames.last else { return readWholeFrame(request, bytes, &turn) }
         ownership.peers[replica]?.isReading = false
-        let isWanted = ownership.peers[replica]?.next == request.offset
+        let isWanted = ownership.peers[replica]?.nextSendOffset == request.offset
         if isWanted {
             send(bytes, frames, at: request.offset, to: replica, ownership.owner, &turn)
-            ownership.peers[replica]?.next = last.end
+            ownership.peers[replica]?.nextSendOffset = last.end
             if replica == ownership.owner.joining?.replica {
                 let pause = Duration.seconds(Double(frames.storedLength) / Double(turn.settings.healRate))
                 ownership.pausedUntil = max(ownership.pausedUntil, turn.now) + pause
             }
         }
         role = .owning(ownership)
-        pump(replica, &turn)
+        readNextCatchUpChunk(replica, &turn)
     }
 
     private func send(
@@ -134,34 +138,34 @@ extension Replica {
 
     // MARK: Answers
 
-    mutating func durable(_ durable: Durable, from replica: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleDurable(_ durable: Durable, from replica: ReplicaID, _ turn: inout ClusterTurn) {
         guard case .owning(var ownership) = role, replica != me, durable.end <= ownership.owner.end,
             durable.epoch == ownership.owner.epoch || turn.settings.has(.oldAcknowledgements)
         else { return }
         role = .follower  // Avoids a copy-on-write of `ownership`.
         var isBehind = false
         if var progress = ownership.peers[replica] {
-            progress.base = max(progress.base, durable.end)
-            progress.next = max(progress.next, durable.end)
-            progress.movedAt = turn.now
-            progress.isUnsure = false
+            progress.resendOffset = max(progress.resendOffset, durable.end)
+            progress.nextSendOffset = max(progress.nextSendOffset, durable.end)
+            progress.lastActivityAt = turn.now
+            progress.isCopyStateUnknown = false
             ownership.peers[replica] = progress
-            isBehind = progress.next < ownership.unsentOffset
+            isBehind = progress.nextSendOffset < ownership.unsentOffset
         }
         role = .owning(ownership)
-        count(replica, upTo: durable.end, &turn)
-        if isBehind { pump(replica, &turn) }
+        recordDurable(replica, upTo: durable.end, &turn)
+        if isBehind { readNextCatchUpChunk(replica, &turn) }
     }
 
     mutating func ownBytesDurable(_ epoch: UInt64, upTo end: UInt64, _ turn: inout ClusterTurn) {
         guard let owner, owner.epoch == epoch else { return }
-        count(me, upTo: end, &turn)
+        recordDurable(me, upTo: end, &turn)
     }
 
-    private mutating func count(_ replica: ReplicaID, upTo end: UInt64, _ turn: inout ClusterTurn) {
+    private mutating func recordDurable(_ replica: ReplicaID, upTo end: UInt64, _ turn: inout ClusterTurn) {
         guard case .owning(var ownership) = role else { return }
         role = .follower  // Avoids a copy-on-write of `ownership`.
-        var isNew = ownership.owner.durable(at: replica, upTo: end)
+        var isNew = ownership.owner.recordDurable(at: replica, upTo: end)
         if turn.settings.has(.commitAnyEpoch), ownership.owner.commitAnyEpoch() { isNew = true }
         role = .owning(ownership)
         guard isNew else { return }
@@ -177,19 +181,19 @@ extension Replica {
         return retired <= owner.committed
     }
 
-    mutating func appendMismatch(_ mismatch: Mismatch, from replica: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleAppendMismatch(_ mismatch: Mismatch, from replica: ReplicaID, _ turn: inout ClusterTurn) {
         guard case .owning(var ownership) = role, mismatch.epoch == ownership.owner.epoch,
             var progress = ownership.peers[replica]
         else { return }
         let hint = copy.runs.boundary(for: mismatch)
-        progress.isUnsure = false
-        guard hint < progress.next else { return }
-        progress.base = hint
-        progress.next = hint
-        progress.movedAt = turn.now
+        progress.isCopyStateUnknown = false
+        guard hint < progress.nextSendOffset else { return }
+        progress.resendOffset = hint
+        progress.nextSendOffset = hint
+        progress.lastActivityAt = turn.now
         ownership.peers[replica] = progress
         role = .owning(ownership)
-        pump(replica, &turn)
+        readNextCatchUpChunk(replica, &turn)
     }
 
     mutating func declaresUnwanted(_ replica: ReplicaID, _ turn: ClusterTurn) -> Bool {
@@ -203,33 +207,36 @@ extension Replica {
         guard case .owning(var ownership) = role else { return }
         if let former = ownership.owner.joining?.replica { ownership.peers[former] = nil }
         ownership.owner.join(replica)
-        if let replica { ownership.peers[replica] = Ownership.Progress(base: 0, next: 0, movedAt: turn.now) }
+        if let replica {
+            ownership.peers[replica] = Ownership.Progress(resendOffset: 0, nextSendOffset: 0, lastActivityAt: turn.now)
+        }
         role = .owning(ownership)
-        if let replica { restarted(replica, &turn) }
+        if let replica { handleReplicaRestart(replica, &turn) }
     }
 
     /// Sends an empty `Append` to a restarted replica. It may hold less than it had acknowledged, or need the owner's
     /// end offset to become whole again.
-    mutating func restarted(_ replica: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleReplicaRestart(_ replica: ReplicaID, _ turn: inout ClusterTurn) {
         guard case .owning(var ownership) = role, ownership.peers[replica] != nil else { return }
         let end = ownership.unsentOffset
         if replica == ownership.owner.joining?.replica { ownership.owner.join(replica) }
-        ownership.peers[replica] = Ownership.Progress(base: end, next: end, movedAt: turn.now, isUnsure: true)
+        ownership.peers[replica] = Ownership.Progress(
+            resendOffset: end, nextSendOffset: end, lastActivityAt: turn.now, isCopyStateUnknown: true)
         send([], [], at: end, to: replica, ownership.owner, &turn)
         role = .owning(ownership)
     }
 
     /// Handles the news that a replica has promised a higher epoch. An owner steps down and claims again at once; a
     /// claimant gives up.
-    mutating func fenced(_ epoch: UInt64, by promised: UInt64, _ turn: inout ClusterTurn) {
-        highestSeen = max(highestSeen, promised)
+    mutating func handleFenced(_ epoch: UInt64, by promised: UInt64, _ turn: inout ClusterTurn) {
+        highestSeenEpoch = max(highestSeenEpoch, promised)
         guard promised > epoch else { return }
         switch role {
         case .owning(let ownership) where ownership.owner.epoch == epoch:
             stepDown(.fenced(by: promised), &turn)
             notBefore = turn.now
             startClaim(&turn)
-        case .claiming(let claim) where claim.epoch == epoch: giveUp(&turn)
+        case .claiming(let claim) where claim.epoch == epoch: abandonClaim(&turn)
         default: break
         }
     }
@@ -237,7 +244,7 @@ extension Replica {
     // MARK: The lease
 
     /// The epoch to renew in heartbeats: the one that this node owns, or that of a claim which has been sent.
-    var renewable: UInt64? {
+    var renewableEpoch: UInt64? {
         switch role {
         case .follower: return nil
         case .owning(let ownership): return ownership.owner.epoch
@@ -249,17 +256,17 @@ extension Replica {
         }
     }
 
-    mutating func renewed(_ epoch: UInt64, by replica: ReplicaID, sentAt: Instant, _ turn: ClusterTurn) {
+    mutating func recordRenewal(_ epoch: UInt64, by replica: ReplicaID, sentAt: Instant, _ turn: ClusterTurn) {
         let from = turn.settings.has(.countFromReceipt) ? turn.now : sentAt
         switch role {
         case .owning(var ownership) where ownership.owner.epoch == epoch:
             role = .follower  // Avoids a copy-on-write of `ownership`.
-            ownership.owner.bound(replica, sentAt: from)
+            ownership.owner.recordLeaseRenewal(replica, sentAt: from)
             role = .owning(ownership)
         case .claiming(var claim) where claim.epoch == epoch:
             // A renewal counts only from a replica that has granted the claim.
-            guard let known = claim.bound[replica] else { return }
-            claim.bound[replica] = max(known, from + ClusterSettings.counted(claim.lease))
+            guard let known = claim.grantValidUntil[replica] else { return }
+            claim.grantValidUntil[replica] = max(known, from + ClusterSettings.driftAdjustedLease(claim.lease))
             role = .claiming(claim)
         default: break
         }
@@ -270,25 +277,27 @@ extension Replica {
         guard case .owning(var ownership) = role else { return }
         guard ownership.owner.holdsLease(for: .zero, at: turn.now) else { return stepDown(.leaseLapsed, &turn) }
         let (due, end) = (turn.now + (Duration.zero - turn.settings.resendInterval), ownership.unsentOffset)
-        guard ownership.peers.values.contains(where: { $0.movedAt <= due || $0.next < end }) else { return }
+        guard ownership.peers.values.contains(where: { $0.lastActivityAt <= due || $0.nextSendOffset < end }) else {
+            return
+        }
         for (replica, progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
-            guard progress.movedAt <= due else { continue }
-            ownership.peers[replica]?.movedAt = turn.now
+            guard progress.lastActivityAt <= due else { continue }
+            ownership.peers[replica]?.lastActivityAt = turn.now
             // Do not resend while this disk or the replica's is stalled: the reads or the messages would only pile up.
             guard turn.settings.disks.stalled.isDisjoint(with: [me, replica]) else { continue }
-            if progress.base < ownership.unsentOffset {
-                ownership.peers[replica]?.next = progress.base
+            if progress.resendOffset < ownership.unsentOffset {
+                ownership.peers[replica]?.nextSendOffset = progress.resendOffset
                 ownership.peers[replica]?.isReading = false
             } else if ownership.owner.acknowledged(by: replica) < ownership.unsentOffset
-                || progress.announcedCommit < ownership.owner.committed || progress.isUnsure
+                || progress.announcedCommit < ownership.owner.committed || progress.isCopyStateUnknown
             {
                 // An empty `Append` asks for an acknowledgement and announces the commit offset.
                 ownership.peers[replica]?.announcedCommit = ownership.owner.committed
-                send([], [], at: progress.base, to: replica, ownership.owner, &turn)
+                send([], [], at: progress.resendOffset, to: replica, ownership.owner, &turn)
             }
         }
         role = .owning(ownership)
-        for replica in ownership.peers.keys.sorted() { pump(replica, &turn) }
+        for replica in ownership.peers.keys.sorted() { readNextCatchUpChunk(replica, &turn) }
     }
 
     /// Steps down, and then sends `Release` to the other replicas except `untold`.

@@ -4,46 +4,46 @@ package import Primitives
 package struct ReplicaTable: Sendable {
     package private(set) var keys: [JournalID] = []
     /// The storage of each replica, in the order of `keys`.
-    private var places: [Place] = []
-    private let absent = Place(nil)
+    private var boxes: [ReplicaBox] = []
+    private let emptyBox = ReplicaBox(nil)
 
     /// Copies of all replicas.
-    package var values: [Replica] { places.compactMap { $0.address.pointee } }
+    package var values: [Replica] { boxes.compactMap { $0.address.pointee } }
 
     /// Visits the journals that this node owns, without copying their replicas.
     package func forEachOwned(_ body: (JournalID, [ReplicaID], _ epoch: UInt64) -> Void) {
-        for (id, place) in zip(keys, places) {
+        for (id, place) in zip(keys, boxes) {
             guard let epoch = place.address.pointee?.ownedEpoch else { continue }
             body(id, place.address.pointee?.replicas ?? [], epoch)
         }
     }
 
     package subscript(journal: JournalID) -> Replica? {
-        unsafeAddress { UnsafePointer((index(of: journal).map { places[$0] } ?? absent).address) }
+        unsafeAddress { UnsafePointer((index(of: journal).map { boxes[$0] } ?? emptyBox).address) }
         // Keep a single `yield`: an accessor with two is never inlined, and allocates its coroutine frame on each call.
         @inline(__always) _modify {
-            let index = ownPlace(for: journal)
+            let index = ensureUniqueBox(for: journal)
             defer { removeIfEmpty(index) }
-            yield &places[index].address.pointee
+            yield &boxes[index].address.pointee
         }
     }
 
-    private mutating func ownPlace(for journal: JournalID) -> Int {
+    private mutating func ensureUniqueBox(for journal: JournalID) -> Int {
         let index = firstIndex(from: journal)
         if index == keys.count || keys[index] != journal {
             keys.insert(journal, at: index)
-            places.insert(Place(nil), at: index)
-        } else if !isKnownUniquelyReferenced(&places[index]) {
+            boxes.insert(ReplicaBox(nil), at: index)
+        } else if !isKnownUniquelyReferenced(&boxes[index]) {
             // Copy on write: another table shares this storage.
-            places[index] = Place(places[index].address.pointee)
+            boxes[index] = ReplicaBox(boxes[index].address.pointee)
         }
         return index
     }
 
     private mutating func removeIfEmpty(_ index: Int) {
-        guard case nil = places[index].address.pointee else { return }
+        guard case nil = boxes[index].address.pointee else { return }
         keys.remove(at: index)
-        places.remove(at: index)
+        boxes.remove(at: index)
     }
 
     private func index(of journal: JournalID) -> Int? {
@@ -64,7 +64,7 @@ package struct ReplicaTable: Sendable {
 /// Heap storage with a stable address for one replica.
 ///
 /// It is `Sendable` because only `ReplicaTable` accesses it, and mutates it only while it is uniquely referenced.
-private final class Place: @unchecked Sendable {
+private final class ReplicaBox: @unchecked Sendable {
     let address: UnsafeMutablePointer<Replica?>
 
     init(_ replica: Replica?) {

@@ -8,17 +8,17 @@ package struct Tombstone: Hashable, Sendable {
     package let journal: JournalID
     package let disks: Set<ReplicaID>
     /// The disks that have not answered `Buried` yet.
-    package private(set) var waiting: Set<ReplicaID>
+    package private(set) var unacknowledgedDisks: Set<ReplicaID>
     package var askedAt: Instant?
 
     package init(journal: JournalID, disks: Set<ReplicaID>, me: ReplicaID) {
         self.journal = journal
         self.disks = disks
-        waiting = disks.subtracting([me])
+        unacknowledgedDisks = disks.subtracting([me])
     }
 
-    package mutating func answered(by disk: ReplicaID) { waiting.remove(disk) }
-    package var isSettled: Bool { waiting.isEmpty }
+    package mutating func recordAcknowledgement(by disk: ReplicaID) { unacknowledgedDisks.remove(disk) }
+    package var isSettled: Bool { unacknowledgedDisks.isEmpty }
 }
 
 /// Recently buried journals whose tombstones are gone. The set keeps a delayed peer message from recreating a copy. It

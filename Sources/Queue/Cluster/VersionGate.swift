@@ -14,28 +14,28 @@ package struct VersionGate: Hashable, Sendable {
     /// The oldest release that this build accepts as a peer, and the highest cluster version of that release.
     package static let oldestPeer: (release: String, version: UInt32) = ("0.3.0", 3)
     /// The version to which an existing cluster finalizes itself, so that the next release can drop the lower ones.
-    package static let automatic = oldestPeer.version
+    package static let autoFinalizeVersion = oldestPeer.version
     /// The command that error messages suggest when a feature needs a higher cluster version than the active one.
     package static let finalizeCommand = "baton cluster finalize \(readable.upperBound)"
 
     package let readable: ClosedRange<UInt32>
-    package private(set) var marked: UInt32
+    package private(set) var diskVersion: UInt32
     package private(set) var active: UInt32
     /// True if this disk was created empty, and so were the disks of all peers that it has met. Such a new cluster chooses its
     /// first version without `baton cluster finalize`. The flag is cleared when that version becomes active.
     package var isNewCluster: Bool
-    /// Whether this disk may be finalized to `automatic` without an operator, because that rules out no downgrade.
+    /// Whether this disk may be finalized to `autoFinalizeVersion` without an operator, because that rules out no downgrade.
     package let mayFinalizeItself: Bool
 
     /// - Parameter marked: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.
     package init(
-        readable: ClosedRange<UInt32> = VersionGate.readable, marked: UInt32 = VersionGate.readable.lowerBound,
+        readable: ClosedRange<UInt32> = VersionGate.readable, diskVersion: UInt32 = VersionGate.readable.lowerBound,
         isNewCluster: Bool = false, mayFinalizeItself: Bool = false
     ) {
-        precondition(readable.contains(marked), "a disk that this build does not start on")
+        precondition(readable.contains(diskVersion), "a disk that this build does not start on")
         self.readable = readable
-        self.marked = marked
-        active = marked
+        self.diskVersion = diskVersion
+        active = diskVersion
         self.isNewCluster = isNewCluster
         self.mayFinalizeItself = mayFinalizeItself
     }
@@ -43,16 +43,18 @@ package struct VersionGate: Hashable, Sendable {
     /// Whether the formats that `version` introduced may be written now.
     package func mayWrite(_ version: UInt32) -> Bool { version <= active }
 
-    package var wantsAutomaticVersion: Bool { mayFinalizeItself && !isNewCluster && active < VersionGate.automatic }
+    package var wantsAutomaticVersion: Bool {
+        mayFinalizeItself && !isNewCluster && active < VersionGate.autoFinalizeVersion
+    }
 
     /// The range for `Hello`: from the active version to the newest that this build can read.
-    package var spoken: ClosedRange<UInt32> { active...readable.upperBound }
+    package var helloVersionRange: ClosedRange<UInt32> { active...readable.upperBound }
 
     /// The marked and the newest readable version as published by gossip, such as `1-2`.
-    package var announced: String { "\(marked)-\(readable.upperBound)" }
+    package var announcedRange: String { "\(diskVersion)-\(readable.upperBound)" }
 
     /// Parses another node's `announced` text; nil if it is malformed.
-    package static func announced(_ text: String) -> ClosedRange<UInt32>? {
+    package static func parseAnnouncedRange(_ text: String) -> ClosedRange<UInt32>? {
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map { UInt32($0) }
         guard ends.count == 2, let lowest = ends[0], let highest = ends[1], lowest <= highest else { return nil }
         return lowest...highest
@@ -77,15 +79,15 @@ package struct VersionGate: Hashable, Sendable {
         to finalized: UInt32, live: some Sequence<ClosedRange<UInt32>?>, isHeard: Bool
     ) -> Step? {
         guard finalized > active, readable.contains(finalized) else { return nil }
-        guard marked >= finalized else { return .mark(finalized) }
+        guard diskVersion >= finalized else { return .mark(finalized) }
         return isHeard || live.allSatisfy { $0?.lowerBound ?? 0 >= finalized } ? .activate(finalized) : nil
     }
 
     /// Records that the disk is marked, so that builds which cannot read `version` no longer start on it.
-    package mutating func mark(_ version: UInt32) { marked = max(marked, version) }
+    package mutating func mark(_ version: UInt32) { diskVersion = max(diskVersion, version) }
 
     package mutating func activate(_ version: UInt32) {
-        precondition(version <= marked, "what is written before the disk is marked for it")
+        precondition(version <= diskVersion, "what is written before the disk is marked for it")
         active = max(active, version)
         isNewCluster = false
     }

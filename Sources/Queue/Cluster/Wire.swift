@@ -108,7 +108,7 @@ extension Message {
         switch self {
         case .append(let append): append.bytes.count + 128
         case .fetched(let fetched): fetched.bytes.count + 128
-        case .answer(let answer): answer.what.count + 64
+        case .answer(let answer): answer.payload.count + 64
         case .possibleAccepts(let fingerprints, _): 17 * fingerprints.count + 128
         case .taken(_, let messages): 41 * messages.count + 128
         case .recordsDelta: RecordsDelta.maximumBytes

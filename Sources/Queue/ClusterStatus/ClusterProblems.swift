@@ -18,14 +18,15 @@ package struct ClusterProblems {
     }
 
     var problems: [ProblemAnswer] {
-        let availability = [tooFew, noMajority].compactMap { $0 } + down.map(nodeDown) + [ownerless].compactMap { $0 }
-        let connectivity = [silent, partition, clock].compactMap { $0 }
-        let copies = [lacking, singleCopies, noneMayFail, zoneAtRisk].compactMap { $0 }
+        let availability =
+            [tooFewNodes, noMajority].compactMap { $0 } + down.map(nodeDown) + [ownerlessJournals].compactMap { $0 }
+        let connectivity = [unresponsiveNodes, partition, clockSkew].compactMap { $0 }
+        let copies = [missingCopies, singleCopies, noFaultTolerance, zoneAtRisk].compactMap { $0 }
         let people =
             status.drainedNodes.filter { name in status.nodes.contains { $0.name == name } }.map(drained)
             + status.disabledUpstreams.map(upstreamOff)
         return availability + connectivity + copies + people + RuleProblems(status.rules ?? []).problems
-            + [versions, configurations].compactMap { $0 }
+            + [versionMismatch, configurationMismatch].compactMap { $0 }
     }
 
     private func problem(
@@ -41,13 +42,13 @@ package struct ClusterProblems {
 
     // MARK: Availability
 
-    private var tooFew: ProblemAnswer? {
+    private var tooFewNodes: ProblemAnswer? {
         let copies = status.copies
         guard copies.nodes < copies.wanted else { return nil }
         return problem(
             .tooFewNodes, .degraded, "\(copies.nodes) of \(copies.wanted) nodes are known",
             effect: status.ready
-                ? "new mail gets \(count(copies.nodes, "copy", "copies")) instead of \(copies.wanted)"
+                ? "new mail gets \(pluralized(copies.nodes, "copy", "copies")) instead of \(copies.wanted)"
                 : "no mail is accepted (451) until this node has connected to more nodes",
             automaticAction:
                 "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
@@ -100,7 +101,7 @@ package struct ClusterProblems {
         } else {
             let lacking =
                 copies.fewest < copies.wanted
-                ? "\(count(copies.fewest, "copy", "copies")) instead of \(copies.wanted); " : ""
+                ? "\(pluralized(copies.fewest, "copy", "copies")) instead of \(copies.wanted); " : ""
             let others = live.map(\.name)
             effect =
                 lacking
@@ -121,7 +122,7 @@ package struct ClusterProblems {
             nodes: [name])
     }
 
-    private var ownerless: ProblemAnswer? {
+    private var ownerlessJournals: ProblemAnswer? {
         let journals = status.journals.filter { $0.owner == nil && $0.unfinished > 0 && $0.copies.count > 1 }
         // Without a majority no journal has an owner, and `no-majority` says so.
         guard status.copies.majority, !journals.isEmpty else { return nil }
@@ -139,7 +140,7 @@ package struct ClusterProblems {
 
     // MARK: Connectivity
 
-    private var silent: ProblemAnswer? {
+    private var unresponsiveNodes: ProblemAnswer? {
         let names = live.map(\.name).filter(status.silent.contains)
         guard !names.isEmpty else { return nil }
         return problem(
@@ -166,7 +167,7 @@ package struct ClusterProblems {
             remedy: "check the network between these nodes: baton doctor", nodes: [])
     }
 
-    private var clock: ProblemAnswer? {
+    private var clockSkew: ProblemAnswer? {
         func distance(_ seconds: Double) -> String {
             "\(Duration.seconds(abs(seconds).rounded()).short) \(seconds > 0 ? "ahead of" : "behind")"
         }
@@ -202,7 +203,7 @@ package struct ClusterProblems {
 
     // MARK: Copies
 
-    private var lacking: ProblemAnswer? {
+    private var missingCopies: ProblemAnswer? {
         let journals = status.journals.filter(\.isLackingCopy)
         guard !journals.isEmpty else { return nil }
         let lost = Set(journals.flatMap(\.copies).filter(\.lost).map(\.node)).sorted()
@@ -214,10 +215,10 @@ package struct ClusterProblems {
         return problem(
             .copyLacking, .warning,
             canHeal
-                ? "healing: \(journals.count) of \(count(status.journals.count, "journal")), \(ByteCount(bytes: left)) to go; "
-                    + "they \(lostThem)" : "\(count(journals.count, "journal")) \(lostThem)",
+                ? "healing: \(journals.count) of \(pluralized(status.journals.count, "journal")), \(ByteCount(bytes: left)) to go; "
+                    + "they \(lostThem)" : "\(pluralized(journals.count, "journal")) \(lostThem)",
             effect:
-                "\(count(messages, "message")) in them \(messages == 1 ? "has" : "have") \(count(fewest, "copy", "copies"))",
+                "\(pluralized(messages, "message")) in them \(messages == 1 ? "has" : "have") \(pluralized(fewest, "copy", "copies"))",
             automaticAction: canHeal
                 ? "rebuilds the lost copies"
                 : "rebuilds the lost copies once \(status.copies.wanted) nodes are available",
@@ -230,8 +231,8 @@ package struct ClusterProblems {
         let messages = journals.reduce(0) { $0 + $1.unfinished }
         return problem(
             .singleCopy, .warning,
-            "\(count(journals.count, "journal")) with a single copy",
-            effect: "\(count(messages, "message")) would be lost with that disk",
+            "\(pluralized(journals.count, "journal")) with a single copy",
+            effect: "\(pluralized(messages, "message")) would be lost with that disk",
             automaticAction: status.version?.active ?? 1 >= 4
                 ? "copies them to the other nodes"
                 : "fully replicates new mail, and retires the old journals as their messages leave the queue",
@@ -239,7 +240,7 @@ package struct ClusterProblems {
     }
 
     /// Reports that no node may fail although all are alive. If one is down, `node-down` is reported instead.
-    private var noneMayFail: ProblemAnswer? {
+    private var noFaultTolerance: ProblemAnswer? {
         let copies = status.copies
         guard copies.nodes >= max(3, copies.wanted), copies.mayFail == 0, down.isEmpty else { return nil }
         if let reason = copies.limitedBy {
@@ -271,7 +272,7 @@ package struct ClusterProblems {
                     && status.drainedNodes.isEmpty
         else { return nil }
         return problem(
-            .zoneAtRisk, .warning, zones.words,
+            .zoneAtRisk, .warning, zones.summary,
             effect: "the loss of a zone can stop mail, and lose what only that zone has stored",
             automaticAction: zones.isByDesign ? "keeps accepting mail" : "moves copies to the other zones",
             remedy: zones.isByDesign
@@ -301,7 +302,7 @@ package struct ClusterProblems {
             subject: name)
     }
 
-    private var versions: ProblemAnswer? {
+    private var versionMismatch: ProblemAnswer? {
         let versions = Set(live.compactMap(\.version))
         guard versions.count > 1 else { return notFinalized }
         let words = versions.sorted().map { version in
@@ -331,7 +332,7 @@ package struct ClusterProblems {
             nodes: live.map(\.name))
     }
 
-    private var configurations: ProblemAnswer? {
+    private var configurationMismatch: ProblemAnswer? {
         let known = live.filter { !$0.configuration.isEmpty }
         func difference(_ digest: (StatusAnswer.NodeAnswer) -> String?) -> String? {
             // Digests are comparable only between nodes that run the same version and use the same HMAC key.
@@ -361,7 +362,7 @@ package struct ClusterProblems {
 
     // MARK: Words
 
-    private func count(_ number: Int, _ one: String, _ many: String? = nil) -> String {
+    private func pluralized(_ number: Int, _ one: String, _ many: String? = nil) -> String {
         "\(number) \(number == 1 ? one : many ?? one + "s")"
     }
 

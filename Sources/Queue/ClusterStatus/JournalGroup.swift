@@ -8,7 +8,7 @@ extension StatusAnswer {
         /// The fields that the journals share. The id is empty, and the numeric fields are zero.
         var template: JournalAnswer
         var ids: [String] = []
-        /// The numeric fields of all journals, concatenated in the order of `ids`; within a journal, in the order of `mapFigures`.
+        /// The numeric fields of all journals, concatenated in the order of `ids`; within a journal, in the order of `mapNumericFields`.
         var figures: [UInt64] = []
     }
 
@@ -20,7 +20,7 @@ extension StatusAnswer {
             var template = journal
             var figures: [UInt64] = []
             template.id = ""
-            template.mapFigures { figure in
+            template.mapNumericFields { figure in
                 figures.append(figure)
                 return 0
             }
@@ -42,7 +42,7 @@ extension StatusAnswer {
             for id in group.ids {
                 var journal = group.template
                 journal.id = id
-                journal.mapFigures { _ in figures.next() ?? 0 }
+                journal.mapNumericFields { _ in figures.next() ?? 0 }
                 journals.append(journal)
             }
         }
@@ -50,7 +50,7 @@ extension StatusAnswer {
 }
 
 extension StatusAnswer.JournalAnswer {
-    fileprivate mutating func mapFigures(_ transform: (UInt64) -> UInt64) {
+    fileprivate mutating func mapNumericFields(_ transform: (UInt64) -> UInt64) {
         func map(_ copy: Copy) -> Copy {
             var copy = copy
             copy.acknowledged = copy.acknowledged.map(transform)

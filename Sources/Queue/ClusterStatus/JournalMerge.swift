@@ -26,7 +26,7 @@ struct JournalMerge {
                 merged[journal.id] = JournalMerge.moreAuthoritative(known, journal)
             }
         }
-        return merged.values.map { settled($0, disks) }.sorted { $0.id < $1.id }
+        return merged.values.map { reconciled($0, disks) }.sorted { $0.id < $1.id }
     }
 
     /// The view of the owner with the highest epoch is preferred, then a claimant's, then a replica's.
@@ -54,14 +54,14 @@ struct JournalMerge {
     }
 
     /// Whether the supposed owner has released the journal, which shows in its own report no longer claiming it.
-    private func disowns(_ owner: String, _ id: String) -> Bool { owned[owner]?.contains(id) == false }
+    private func hasReleased(_ owner: String, _ id: String) -> Bool { owned[owner]?.contains(id) == false }
 
     /// Marks copies as lost or alive by each node's own report, and clears an owner that is dead or has released the journal.
-    private func settled(
+    private func reconciled(
         _ journal: StatusAnswer.JournalAnswer, _ disks: [String: String]
     ) -> StatusAnswer.JournalAnswer {
         var journal = journal
-        if let owner = journal.owner, !alive.contains(owner) || disowns(owner, journal.id) { journal.owner = nil }
+        if let owner = journal.owner, !alive.contains(owner) || hasReleased(owner, journal.id) { journal.owner = nil }
         for index in journal.copies.indices {
             let copy = journal.copies[index]
             if let disk = disks[copy.node], !disk.isEmpty { journal.copies[index].lost = disk != copy.disk }

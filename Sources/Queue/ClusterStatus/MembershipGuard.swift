@@ -9,8 +9,8 @@ package struct MembershipGuard {
     package init(_ status: StatusAnswer) { self.status = status }
 
     /// The cluster without this node and the drained ones, which may be stopped at any time.
-    package func outlook(draining name: String) -> Outlook {
-        Outlook(status, without: Set(status.drainedNodes.filter { node($0)?.alive == true } + [name]))
+    package func outlook(draining name: String) -> NodeLossForecast {
+        NodeLossForecast(status, without: Set(status.drainedNodes.filter { node($0)?.alive == true } + [name]))
     }
 
     package func isLeaving(_ name: String) -> Bool { status.leavingNodes?.contains(name) == true }

@@ -79,7 +79,7 @@ extension StatusAnswer.NodeAnswer {
         address = ""
         zone = status.zone
         disk = me.disk.description
-        protocols = status.versions.announced
+        protocols = status.versions.announcedRange
         // `StatusMerge` fills this in from the node's gossip.
         configuration = ""
     }
@@ -113,6 +113,6 @@ extension StatusAnswer.PeerAnswer {
         connected = member.status.isConnected
         silentSeconds = member.status.silentFor.map { $0.inSeconds }
         provedDead = member.status.isProvedDead
-        says = member.status.says.mapValues { String(decoding: $0, as: UTF8.self) }
+        says = member.status.gossipValues.mapValues { String(decoding: $0, as: UTF8.self) }
     }
 }

@@ -27,15 +27,16 @@ package struct OutcomeAnswer: Codable, Hashable, Sendable {
         if flow.all.isDeferred(below: Self.healthyShare) || !deferredSenders.isEmpty { acceptance = .impaired }
         if !status.ready { acceptance = .stopped }
         // Nodes of 0.3.0 report no flow, but they do report their rate.
-        let isIdle = flow.all.left == 0 && status.nodes.allSatisfy { $0.sentPerSecond ?? 0 == 0 }
+        let isIdle = flow.all.departedCount == 0 && status.nodes.allSatisfy { $0.sentPerSecond ?? 0 == 0 }
         // Mail that has left late shows a present fault only while the next is on its way, and none has been in time.
-        let isSlow = flow.all.late >= FlowCounts.fewestToJudge && flow.all.inTime == 0 && status.queue.sending > 0
+        let isSlow = flow.all.late >= FlowCounts.minimumSampleSize && flow.all.inTime == 0 && status.queue.sending > 0
         if flow.all.isDelayed(below: Self.healthyShare) || !delayedSenders.isEmpty || isSlow
             || isIdle && flow.all.stuck > 0
         {
             delivery = .impaired
         }
-        let isStuck = flow.all.suffering > 0 && flow.all.stuck + flow.rejectedInRow >= FlowCounts.fewestToJudge
+        let isStuck =
+            flow.all.overdueOrRejectedCount > 0 && flow.all.stuck + flow.rejectedInRow >= FlowCounts.minimumSampleSize
         let usable = status.upstreams.filter { $0.state != .down && $0.state != .disabled }
         let isAllHeld = status.queue.held > 0 && usable.allSatisfy { $0.bounceStorm != nil }
         if status.copies.liveNodes < status.copies.quorum || usable.isEmpty || isIdle && (isStuck || isAllHeld) {
@@ -44,7 +45,7 @@ package struct OutcomeAnswer: Codable, Hashable, Sendable {
     }
 
     /// For the headline, such as `accepting, not delivering`.
-    var words: String {
+    var summary: String {
         let accepting =
             switch acceptance {
             case .normal: "accepting"
@@ -62,7 +63,9 @@ package struct OutcomeAnswer: Codable, Hashable, Sendable {
 }
 
 extension FlowCounts {
-    func isDeferred(below share: Double) -> Bool { deferred >= FlowCounts.fewestToJudge && acceptedShare < share }
+    func isDeferred(below share: Double) -> Bool { deferred >= FlowCounts.minimumSampleSize && acceptedShare < share }
 
-    func isDelayed(below share: Double) -> Bool { suffering >= FlowCounts.fewestToJudge && inTimeShare < share }
+    func isDelayed(below share: Double) -> Bool {
+        overdueOrRejectedCount >= FlowCounts.minimumSampleSize && inTimeShare < share
+    }
 }

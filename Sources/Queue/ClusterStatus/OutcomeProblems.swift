@@ -2,44 +2,47 @@ internal import Node
 
 /// Describes mail that suffers. These problems stand alone only if no other explains them (`ProblemFolding.swift`).
 struct OutcomeProblems {
-    private static let sendersListed = 5
-    private static let unexplained = "knows of no cause; keeps trying deferred mail until its lifetime ends"
+    private static let maximumListedSenders = 5
+    private static let unknownCauseText = "knows of no cause; keeps trying deferred mail until its lifetime ends"
 
     let outcome: OutcomeAnswer
     let flow: MailFlow
 
-    var problems: [ProblemAnswer] { (delivery + acceptance).map { ProblemAnswer($0, nodes: []) } }
+    var problems: [ProblemAnswer] { (deliveryProblems + acceptanceProblems).map { ProblemAnswer($0, nodes: []) } }
 
-    private var delivery: [Problem] {
+    private var deliveryProblems: [Problem] {
         if outcome.delivery == .normal { return [] }
         if outcome.delivery == .stopped {
-            return [delay(.deliveryStalled, "queue", "no mail is being delivered", flow.all)]
+            return [delayProblem(.deliveryStalled, "queue", "no mail is being delivered", flow.all)]
         }
         func summary(_ counts: FlowCounts, _ whose: String) -> String {
             "\(counts.inTime) of \(counts.due) message\(counts.due == 1 ? "" : "s")\(whose) left in time"
         }
         if outcome.delayedSenders.isEmpty || flow.all.isDelayed(below: OutcomeAnswer.healthyShare) && !concernsOneSender
         {
-            return [delay(.deliveryLate, "queue", summary(flow.all, ""), flow.all)]
+            return [delayProblem(.deliveryLate, "queue", summary(flow.all, ""), flow.all)]
         }
-        return senders(outcome.delayedSenders).map { delay(.deliveryLate, $0, summary($1, " from \($0)"), $1) }
+        return senders(outcome.delayedSenders).map { delayProblem(.deliveryLate, $0, summary($1, " from \($0)"), $1) }
     }
 
-    private var acceptance: [Problem] {
-        if flow.all.isDeferred(below: OutcomeAnswer.healthyShare) { return [deferral("clients", flow.all)] }
-        return senders(outcome.deferredSenders).map(deferral)
+    private var acceptanceProblems: [Problem] {
+        if flow.all.isDeferred(below: OutcomeAnswer.healthyShare) { return [deferralProblem("clients", flow.all)] }
+        return senders(outcome.deferredSenders).map(deferralProblem)
     }
 
     /// Whether all the mail that suffers is from one of several senders.
     private var concernsOneSender: Bool {
-        flow.senders.count > 1 && senders(outcome.delayedSenders).contains { $1.suffering == flow.all.suffering }
+        flow.senders.count > 1
+            && senders(outcome.delayedSenders).contains { $1.overdueOrRejectedCount == flow.all.overdueOrRejectedCount }
     }
 
     private func senders(_ names: [String]) -> [(String, FlowCounts)] {
-        names.prefix(Self.sendersListed).compactMap { name in flow.senders[name].map { (name, $0) } }
+        names.prefix(Self.maximumListedSenders).compactMap { name in flow.senders[name].map { (name, $0) } }
     }
 
-    private func delay(_ kind: Problem.Kind, _ subject: String, _ summary: String, _ counts: FlowCounts) -> Problem {
+    private func delayProblem(_ kind: Problem.Kind, _ subject: String, _ summary: String, _ counts: FlowCounts)
+        -> Problem
+    {
         var effects: [String] = []
         var advice: [String] = []
         if counts.waiting > 0 {
@@ -53,20 +56,21 @@ struct OutcomeProblems {
         let reason = counts.reasons.commonest
         advice.append(reason?.upstream.map { "baton upstreams show \($0)" } ?? "baton upstreams")
         var problem = Problem(
-            kind, severity: .degraded, subject: subject, summary: summary, says: reason?.text,
+            kind, severity: .degraded, subject: subject, summary: summary, remoteReply: reason?.text,
             effect: effects.isEmpty ? "new mail will wait" : effects.joined(separator: "; "),
-            automaticAction: Self.unexplained,
+            automaticAction: Self.unknownCauseText,
             remedy: advice.joined(separator: " · "))
         problem.upstream = reason?.upstream
         return problem
     }
 
-    private func deferral(_ subject: String, _ counts: FlowCounts) -> Problem {
+    private func deferralProblem(_ subject: String, _ counts: FlowCounts) -> Problem {
         Problem(
             .submissionsDeferred, severity: .degraded, subject: subject,
             summary: "\(counts.deferred) of \(counts.accepted + counts.deferred) submissions from \(subject) were "
                 + "deferred in the last minute",
-            says: counts.deferrals.commonest?.text, effect: "that mail is lost unless the application sends it again",
+            remoteReply: counts.deferrals.commonest?.text,
+            effect: "that mail is lost unless the application sends it again",
             automaticAction: "knows of no lasting cause",
             remedy: "see who was deferred, and why: baton find --state refused")
     }

@@ -48,7 +48,7 @@ extension ProblemAnswer {
         name = problem.kind.rawValue
         severity = problem.severity.rawValue
         summary = problem.summary
-        says = problem.says
+        says = problem.remoteReply
         effect = problem.effect
         automaticAction = problem.automaticAction
         remedy = problem.remedy

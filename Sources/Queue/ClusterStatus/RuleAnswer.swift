@@ -20,8 +20,8 @@ package struct RuleAnswer: Codable, Hashable, Sendable {
     package var until: String?
 
     package init(_ rule: MailRule) {
-        (mail, value, provider) = rule.subject.named
-        action = rule.action.word
+        (mail, value, provider) = rule.subject.selectorFields
+        action = rule.action.keyword
         if case .redirect(let name) = rule.action { upstream = name }
         if case .sender(let scope) = rule.subject { sender = scope }
         by = rule.by
@@ -32,7 +32,9 @@ package struct RuleAnswer: Codable, Hashable, Sendable {
 
     /// The affected mail in words, such as `mail of user shop`.
     package var subject: String {
-        let words = sender?.words ?? MailRule.Subject(mail, value, at: provider)?.words ?? "\(mail) \(value)"
+        let words =
+            sender?.descriptionPhrase ?? MailRule.Subject(mail, value, at: provider)?.descriptionPhrase
+            ?? "\(mail) \(value)"
         return "mail \(words)"
     }
 }
@@ -50,7 +52,7 @@ extension MailRule.Subject {
         }
     }
 
-    package var named: (mail: String, value: String, provider: String?) {
+    package var selectorFields: (mail: String, value: String, provider: String?) {
         switch self {
         case .user(let name): ("user", name, nil)
         case .from(let sender): ("from", sender, nil)

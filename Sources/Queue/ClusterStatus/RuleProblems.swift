@@ -30,8 +30,8 @@ struct RuleProblems {
         var held = problem(
             .senderHeld, "\(rule.subject) is held \(origin(of: rule))",
             effect: "its queued and new mail is kept, but not delivered",
-            remedy: "see a sample and send it: baton reputation release \(scope.options)  ·  "
-                + "or fix the cause, then: baton reputation cancel \(scope.options)")
+            remedy: "see a sample and send it: baton reputation release \(scope.commandLineOptions)  ·  "
+                + "or fix the cause, then: baton reputation cancel \(scope.commandLineOptions)")
         held.subject = scope.key
         held.action = .init(
             label: "Release held mail", path: "reputation/release",
@@ -40,7 +40,7 @@ struct RuleProblems {
     }
 
     private func describe(_ rule: RuleAnswer) -> ProblemAnswer {
-        var problem = words(rule)
+        var problem = baseProblem(rule)
         problem.subject = rule.subject
         var body = ["mail": rule.mail, "value": rule.value, "action": rule.action]
         if let provider = rule.provider { body["provider"] = provider }
@@ -50,10 +50,11 @@ struct RuleProblems {
 
     private func origin(of rule: RuleAnswer) -> String {
         let why = rule.reason.isEmpty ? "" : ": \(rule.reason)"
-        return "by \(rule.by) since \(minute(rule.at))\(rule.until.map { " until \(minute($0))" } ?? "")\(why)"
+        return
+            "by \(rule.by) since \(truncatedToMinute(rule.at))\(rule.until.map { " until \(truncatedToMinute($0))" } ?? "")\(why)"
     }
 
-    private func words(_ rule: RuleAnswer) -> ProblemAnswer {
+    private func baseProblem(_ rule: RuleAnswer) -> ProblemAnswer {
         let who = origin(of: rule)
         switch rule.action {
         case "redirect":
@@ -68,19 +69,19 @@ struct RuleProblems {
                 .suspended, "\(rule.subject) is held \(who)",
                 effect: "the mail is accepted and held for an operator; it is neither delivered nor bounced",
                 remedy: rule.provider != nil
-                    ? "list it: baton queue list --state held \(option(rule))  ·  remove the rule and "
-                        + "release the held mail: baton queue release \(option(rule))"
+                    ? "list it: baton queue list --state held \(commandLineOption(rule))  ·  remove the rule and "
+                        + "release the held mail: baton queue release \(commandLineOption(rule))"
                     : rule.mail == "toDomain"
                         ? "remove the rule and release the held mail: "
                             + "baton queue release --to-domain \(rule.value.shellQuoted)"
                         : "list it: baton queue list --state held  ·  remove the rule: "
-                            + "baton queue resume \(option(rule))")
+                            + "baton queue resume \(commandLineOption(rule))")
         default:
             return problem(
                 .suspended, "\(rule.subject) is rejected \(who)",
                 effect: rule.until == nil
                     ? "clients get 550 5.7.1 and bounce the mail" : "clients get 450 4.7.1 and try again later",
-                remedy: "remove the rule: baton queue resume \(option(rule))")
+                remedy: "remove the rule: baton queue resume \(commandLineOption(rule))")
         }
     }
 
@@ -91,7 +92,7 @@ struct RuleProblems {
                 automaticAction: "applies the rule on all nodes, even after a restart", remedy: remedy), nodes: [])
     }
 
-    private func option(_ rule: RuleAnswer) -> String {
+    private func commandLineOption(_ rule: RuleAnswer) -> String {
         switch rule.mail {
         case "user" where rule.provider != nil, "client":
             "--\(rule.mail) \(rule.value.shellQuoted) --at \((rule.provider ?? "").shellQuoted)"
@@ -102,5 +103,5 @@ struct RuleProblems {
     }
 
     /// Shortens an RFC 3339 time to the minute: `2026-11-24T12:04Z`.
-    private func minute(_ time: String) -> String { "\(time.prefix(16))Z" }
+    private func truncatedToMinute(_ time: String) -> String { "\(time.prefix(16))Z" }
 }

@@ -86,9 +86,9 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     package var problems: [ProblemAnswer]
 
     /// Whether the takeovers cannot have lost accepted mail: every journal is in sight, and has kept a majority of its copies.
-    package var knowsOfAllMail: Bool {
+    package var isAllMailAccountedFor: Bool {
         copies.nodes - copies.liveNodes <= copies.wanted / 2
-            && takeovers.allSatisfy { $0.epoch < Replica.epochsAfterLoss }
+            && takeovers.allSatisfy { $0.epoch < Replica.epochJumpAfterDiskLoss }
             && !journals.contains(where: \.hasLostMajority)
             && !allProblems.contains { [.journalDamaged, .diskReverted].contains($0.kind) }
     }

@@ -27,7 +27,7 @@ package struct StatusMerge {
         all.silent = silent
         all.nodes = nodes()
         all.journals = JournalMerge(reports, alive: Set(all.nodes.filter(\.alive).map(\.name))).journals
-        for index in all.nodes.indices { count(all.journals, for: &all.nodes[index]) }
+        for index in all.nodes.indices { fillInJournalStatistics(all.journals, for: &all.nodes[index]) }
         all.copies = copies(all)
         all.ready = reports.contains { $0.ready }
         all.queue = queue()
@@ -106,7 +106,9 @@ package struct StatusMerge {
         return byName.values.sorted { $0.name < $1.name }
     }
 
-    private func count(_ journals: [StatusAnswer.JournalAnswer], for node: inout StatusAnswer.NodeAnswer) {
+    private func fillInJournalStatistics(
+        _ journals: [StatusAnswer.JournalAnswer], for node: inout StatusAnswer.NodeAnswer
+    ) {
         let name = node.name
         node.journals = journals.count { $0.owner == name }
         let lags = journals.filter { $0.owner != nil && $0.owner != name }.flatMap(\.copies)
@@ -139,7 +141,7 @@ package struct StatusMerge {
                 guard !copy.lost, storing.contains(copy.node), damaged[journal.id]?.contains(copy.node) != true else {
                     return false
                 }
-                if let owner = journal.owner, live.contains(owner), isCut(owner, copy.node) { return false }
+                if let owner = journal.owner, live.contains(owner), areDisconnected(owner, copy.node) { return false }
                 if let isBehind = copy.behind, isBehind || ignoringBriefLag { return !isBehind }
                 guard let acknowledged = copy.acknowledged, journal.committed > 0 else { return true }
                 return acknowledged > 0 && acknowledged + StatusMerge.toleratedLag >= journal.committed
@@ -147,7 +149,7 @@ package struct StatusMerge {
             copies.fewest = min(copies.fewest, good)
             copies.mayFail = min(copies.mayFail, good - (journal.copies.count / 2 + 1))
         }
-        for (most, reason) in otherLimits(all, storing: storing) where max(0, most) < copies.mayFail {
+        for (most, reason) in otherFaultToleranceLimits(all, storing: storing) where max(0, most) < copies.mayFail {
             (copies.mayFail, copies.limitedBy) = (most, reason)
         }
         copies.mayFail = max(0, copies.mayFail)
@@ -156,11 +158,11 @@ package struct StatusMerge {
     }
 
     /// How many nodes may fail for reasons other than the copies: the rest must have room, serve clients and reach an upstream.
-    private func otherLimits(_ all: StatusAnswer, storing: Set<String>) -> [(most: Int, reason: String)] {
+    private func otherFaultToleranceLimits(_ all: StatusAnswer, storing: Set<String>) -> [(most: Int, reason: String)] {
         let announced = reports.flatMap { $0.peers ?? [] }.filter { $0.says["disk"] == "low" }.map(\.name)
-        let full = storing.intersection(announced + reporting(.diskLow).map(\.from))
+        let full = storing.intersection(announced + reportsWithProblem(.diskLow).map(\.from))
         let drained = all.nodes.filter { $0.state == "drained" || $0.state == "draining" }.map(\.name)
-        let cutOff = reporting(.upstreamUnreachableHere).filter { report in
+        let cutOff = reportsWithProblem(.upstreamUnreachableHere).filter { report in
             report.upstreams.allSatisfy { $0.state == .down || $0.state == .disabled }
         }
         let serving = storing.subtracting(full).subtracting(drained)
@@ -179,12 +181,12 @@ package struct StatusMerge {
         ]
     }
 
-    private func reporting(_ kind: Problem.Kind) -> [StatusAnswer] {
+    private func reportsWithProblem(_ kind: Problem.Kind) -> [StatusAnswer] {
         reports.filter { $0.problems.contains { $0.kind == kind } }
     }
 
     /// Whether either node reports that it has no connection to the other.
-    private func isCut(_ one: String, _ other: String) -> Bool {
+    private func areDisconnected(_ one: String, _ other: String) -> Bool {
         func lacks(_ name: String, at node: String) -> Bool {
             reports.first { $0.from == node }?.peers?.contains { $0.name == name && $0.connected } == false
         }
@@ -196,7 +198,7 @@ package struct StatusMerge {
         let announced = reports.flatMap { $0.peers ?? [] }.filter {
             $0.says[Node.diskWaitKey] == Node.diskStalled || $0.says["state"] == NodeStatus.State.stalled.rawValue
         }
-        return announced.map(\.name) + reporting(.diskStalled).map(\.from)
+        return announced.map(\.name) + reportsWithProblem(.diskStalled).map(\.from)
     }
 
     // MARK: Mail
@@ -204,15 +206,15 @@ package struct StatusMerge {
     private func queue() -> QueueStatus {
         var sum = reports[0].queue
         for report in reports.dropFirst() { sum.add(report.queue) }
-        let (duplicates, missed) = miscounted
-        sum.leaveOut(duplicates)
+        let (duplicates, missed) = queueCountCorrections
+        sum.subtractDoubleCounted(duplicates)
         (sum.messages, sum.due) = (sum.messages + missed, sum.due + missed)
         return sum
     }
 
     /// Corrections to the summed queue counts. Every replica counts an ownerless journal's messages, which causes duplicates. A
     /// replica that granted a claim stops counting them, so the sum misses any that the claimant has not fetched yet.
-    private var miscounted: (duplicates: Int, missed: Int) {
+    private var queueCountCorrections: (duplicates: Int, missed: Int) {
         var (counted, left) = ([String: [Int]](), [String: Int]())
         var owned: Set<String> = []
         for report in reports {
@@ -299,10 +301,10 @@ struct StatusSummary {
     var text: String {
         let isWarned = status.verdict == .healthy && status.warnings > 0
         let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
-        return "\(status.verdict.rawValue)\(count): \(OutcomeAnswer(status).words) · \(tolerance(isWarned))"
+        return "\(status.verdict.rawValue)\(count): \(OutcomeAnswer(status).summary) · \(faultToleranceText(isWarned))"
     }
 
-    private func tolerance(_ isWarned: Bool) -> String {
+    private func faultToleranceText(_ isWarned: Bool) -> String {
         let copies = status.copies
         if copies.nodes < copies.wanted, !status.ready { return "\(copies.nodes) of \(copies.wanted) nodes known" }
         guard copies.majority else {

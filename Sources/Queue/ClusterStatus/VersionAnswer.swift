@@ -24,7 +24,7 @@ package struct VersionAnswer: Codable, Hashable, Sendable {
     }
 
     init(_ reports: [VersionAnswer?], _ nodes: [StatusAnswer.NodeAnswer]) {
-        let announced = nodes.map { ($0, VersionGate.announced($0.protocols)) }
+        let announced = nodes.map { ($0, VersionGate.parseAnnouncedRange($0.protocols)) }
         // A node that reports no version runs a build that supports only cluster version 1.
         active = reports.map { $0?.active ?? 1 }.min() ?? 1
         newest = announced.compactMap { $1?.upperBound }.max() ?? active

@@ -27,12 +27,12 @@ package struct ZonesAnswer: Codable, Hashable, Sendable {
         }
         isByDesign = reason != nil
         for (zone, names) in zones where reason == nil {
-            let outlook = Outlook(status, without: Set(names + status.drainedNodes))
-            reason = outlook.obstacles.first.map { "without \(zone), \($0)" }
+            let outlook = NodeLossForecast(status, without: Set(names + status.drainedNodes))
+            reason = outlook.disruptionReasons.first.map { "without \(zone), \($0)" }
         }
         if reason == nil, copies.mayFail == 0 { reason = copies.limitedBy ?? "some copies are not up to date" }
         mayFail = reason == nil
     }
 
-    package var words: String { reason.map { "no zone may fail: \($0)" } ?? "1 of \(nodes.count) zones may fail" }
+    package var summary: String { reason.map { "no zone may fail: \($0)" } ?? "1 of \(nodes.count) zones may fail" }
 }

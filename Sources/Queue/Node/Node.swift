@@ -135,15 +135,15 @@ package struct Node: ~Copyable, Sendable {
         case .cluster(.received(.findKey(let key), from: let peer, _)):
             duplicates.findKey(key, for: peer, journals, cluster, &turn)
         case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer)
-        case .cluster(.versionActive(let version)): versionHeard(version)
+        case .cluster(.versionActive(let version)): recordPeerVersion(version)
         case .cluster(.disconnected(let peer, let end)):
-            duplicates.accepts.doubt(peer)
+            duplicates.accepts.expectResubmission(peer)
             run(.disconnected(peer, end))
             duplicates.lostConnection(to: peer, end, journals, cluster, &turn)
             reviewKeyDirectory()
         case .cluster(.greeted(let peer, let incarnation)):
             // The peer's previous process may have died without closing its connection.
-            if cluster.isRestart(peer, incarnation) { duplicates.accepts.doubt(peer) }
+            if cluster.isRestart(peer, incarnation) { duplicates.accepts.expectResubmission(peer) }
             duplicates.reports.recordReturn(of: peer)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
             sharing.schedule(at: now.instant)
@@ -156,7 +156,7 @@ package struct Node: ~Copyable, Sendable {
                 watchPeers()
             }
         case .scanned(let journal, let scan, let frames, let isLast):
-            scanned(journal, scan, frames, isLast: isLast)
+            applyScannedFrames(journal, scan, frames, isLast: isLast)
         case .compacted(let journal, let end, let failure):
             compactor.compacted(journal, upTo: end, failure: failure, &journals, cluster, diskSpace, &turn)
         case .eventsCollected(let journal, let end): eventsCollected(in: journal, upTo: end)
@@ -169,10 +169,10 @@ package struct Node: ~Copyable, Sendable {
             setDiskLow(true)
         case .diskSpace(let free, let total): diskMeasured(free: free, total: total)
         case .unreadable(let journal, let message, let reason):
-            unreadable(journal, message, reason)
+            handleReadError(journal, message, reason)
         case .contentRead(let ticket, let bytes): contentRead(ticket, bytes)
-        case .submitted(let ticket, let submission): submitted(ticket, submission)
-        case .streamed(let stream, let bytes): streamed(stream, bytes)
+        case .submitted(let ticket, let submission): handleSubmission(ticket, submission)
+        case .streamed(let stream, let bytes): appendToStream(stream, bytes)
         case .streamAborted(let stream): streamAborted(stream)
         case .submitterGone(let id): submitterGone(id)
         case .producer(let ticket, let request): handle(request, ticket)
@@ -197,9 +197,9 @@ package struct Node: ~Copyable, Sendable {
         case .records(let ticket, let writes, let by): record(ticket, writes, by: by)
         case .forget(let ticket, let node, let acceptsLoss):
             forget(ticket, node, acceptsLoss: acceptsLoss)
-        case .giveUp(let ticket, let disks): giveUp(ticket, disks)
+        case .giveUp(let ticket, let disks): declareDisksLost(ticket, disks)
         case .finalize(let ticket, let version, let reason): finalize(ticket, version, reason: reason)
-        case .describe(let key, let value): cluster.describe(key, value)
+        case .describe(let key, let value): cluster.publishGossip(key, value)
         case .resetTrust(let upstream, let provider): resetTrust(of: upstream, at: provider)
         case .reconfigured(let new): reconfigure(new)
         case .drain: drain()
@@ -233,7 +233,7 @@ package struct Node: ~Copyable, Sendable {
         next.bringForward(to: waits.upstreams.nextDeadline(at: now.instant))
         next.bringForward(to: kept.nextReview)
         next.bringForward(to: stallDeadline)
-        if !waits.review.isDone || waits.stalled.left > 0 { next.bringForward(to: now.instant) }
+        if !waits.review.isDone || waits.stalled.uncheckedCount > 0 { next.bringForward(to: now.instant) }
         next.bringForward(to: waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : now.instant)
         next.bringForward(to: outbound.nextDeadline(router, now))
         next.bringForward(to: sharing.nextDeadline(router, cluster))
@@ -272,7 +272,7 @@ package struct Node: ~Copyable, Sendable {
             outbound.lanes[lane].tick(at: now.instant)
             outbound.probe(lane, queue, &router, state, &random, &turn)
             outbound.closeIdle(lane, &queue, &router, &turn)
-            pump(lane)
+            dispatchJobs(lane)
         }
     }
 

@@ -38,7 +38,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var uncertain = UncertainPolicy.resend
     package var bounces = BounceSettings()
     package var softBounce = false
-    package var keep = KeepSettings()
+    package var keep = UnconfirmedMailSettings()
     package var routing = RoutingSettings()
     package var replyRules: ReplyRulesFile?
     package var suppressions = SuppressionSettings()
@@ -112,7 +112,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     func retryWait(tries: UInt32, age: Duration, route: Int?, _ router: Router, _ random: inout SeededRandom)
         -> Duration
     {
-        let steps = route.flatMap { router.retry(route: $0) } ?? retry
+        let steps = route.flatMap { router.retrySchedule(route: $0) } ?? retry
         var (step, earliest) = (steps.first ?? .minutes(5), Duration.zero)
         for next in steps.prefix(Int(tries)).dropFirst() {
             earliest += step * 0.9

@@ -104,14 +104,14 @@ package struct ContentReference: Sendable {
     package var frame: [UInt8]?
     package var frameOffset: UInt64
     /// The content's byte ranges in the journal, in order. Those inside `frame` need no disk read.
-    package var runs: [ContentPiece]
+    package var byteRanges: [ContentPiece]
 
     /// The content's length in bytes, in wire form.
-    package var count: UInt64 { runs.reduce(0) { $0 + UInt64($1.count) } }
+    package var count: UInt64 { byteRanges.reduce(0) { $0 + UInt64($1.count) } }
 
     /// Up to `limit` bytes of the first run; nil unless that is in memory.
     func cachedPrefix(_ limit: Int) -> [UInt8]? {
-        guard let frame, let run = runs.first, run.offset >= frameOffset,
+        guard let frame, let run = byteRanges.first, run.offset >= frameOffset,
             run.offset - frameOffset + UInt64(run.count) <= UInt64(frame.count)
         else { return nil }
         let start = Int(run.offset - frameOffset)
@@ -188,7 +188,7 @@ package enum LogEvent: Sendable {
         package let size: UInt64
         package let recipients: Int
         /// For a bounce or warning, the id of the original message.
-        package let concerns: MessageID?
+        package let originalMessageID: MessageID?
         /// The fingerprint of the client's idempotency key, if it sent one.
         let key: Fingerprint?
 
@@ -202,7 +202,7 @@ package enum LogEvent: Sendable {
             messageIDField = record.messageIDField
             size = record.size
             recipients = record.recipients.count
-            concerns = record.concerns
+            originalMessageID = record.originalMessageID
             key = record.fingerprint?.kind == .key ? record.fingerprint : nil
         }
     }

@@ -9,7 +9,7 @@ package struct Ticket: Hashable, Sendable {
     package init(_ number: UInt64) { self.number = number }
 
     /// Whether the node issued the request itself, in which case the host has nobody to respond to.
-    package var isNodesOwn: Bool { number >> 63 == 1 }
+    package var isIssuedByNode: Bool { number >> 63 == 1 }
 }
 
 package struct ConnectionID: Hashable, Sendable {
@@ -26,20 +26,20 @@ package struct ConnectionFacts: Hashable, Sendable {
     /// When the upstream's certificate expires; nil if it presented none.
     package var certificateExpiry: WallTime?
     /// How long before the certificate expires to start warning about it.
-    package var certificateNotice: Duration
+    package var certificateWarningPeriod: Duration
     /// Whether the connection uses TLS with a verified certificate (RFC 8689 §4.2.1).
     package var isVerified: Bool
     /// The entry of `sourceAddresses` that was used, if any.
     package var source: String?
-    package var proof = HostProof.nothing
+    package var proof = HostTLSVerification.nothing
 
     package init(
         connect: Duration? = nil, greeting: Duration? = nil, certificateExpiry: WallTime? = nil,
-        certificateNotice: Duration = .zero, isVerified: Bool = false, source: String? = nil
+        certificateWarningPeriod: Duration = .zero, isVerified: Bool = false, source: String? = nil
     ) {
         self.connect = connect
         self.greeting = greeting
-        (self.certificateExpiry, self.certificateNotice) = (certificateExpiry, certificateNotice)
+        (self.certificateExpiry, self.certificateWarningPeriod) = (certificateExpiry, certificateWarningPeriod)
         self.isVerified = isVerified
         self.source = source
     }
@@ -180,7 +180,7 @@ package final class Submission: Sendable {
     /// Allocated beforehand by `Node.allotMessageID`, so that the `Received` field can contain it.
     package let id: MessageID
     package let envelope: Envelope
-    package let prefix: [UInt8]
+    package let addedHeaders: [UInt8]
     package let content: Content
     /// The size in octets as the client sent it, without dot-stuffing.
     package let size: UInt64
@@ -195,7 +195,7 @@ package final class Submission: Sendable {
     package let user: String
     package let tls: String
     /// A hash of the `From` address; 0 without one.
-    package let author: UInt32
+    package let fromAddressHash: UInt32
     /// The result of looking up `Node.keysToCheck(atAcceptanceOf:)`.
     package let suppressions: StoredSuppressions
     /// The recipients to bounce at acceptance, if the submitter has checked the suppression list itself.
@@ -204,15 +204,15 @@ package final class Submission: Sendable {
     package let requestPart: RequestPart?
 
     package init(
-        id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
+        id: MessageID, envelope: Envelope, addedHeaders: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
         messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
         clientAddress: String = "", helo: [UInt8] = [], user: String = "",
-        tls: String = "", author: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions(),
+        tls: String = "", fromAddressHash: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions(),
         suppressedRecipients: [Address: Reply]? = nil, hold: Hold? = nil, requestPart: RequestPart? = nil
     ) {
         self.id = id
         self.envelope = envelope
-        self.prefix = prefix
+        self.addedHeaders = addedHeaders
         self.content = content
         self.size = size
         self.hasEightBit = hasEightBit
@@ -223,7 +223,7 @@ package final class Submission: Sendable {
         self.helo = helo
         self.user = user
         self.tls = tls
-        self.author = author
+        self.fromAddressHash = fromAddressHash
         self.suppressions = suppressions
         self.suppressedRecipients = suppressedRecipients
         self.hold = hold
@@ -234,10 +234,11 @@ package final class Submission: Sendable {
         prefix: [UInt8]? = nil, content: Content? = nil, suppressions: StoredSuppressions? = nil
     ) -> Submission {
         Submission(
-            id: id, envelope: envelope, prefix: prefix ?? self.prefix, content: content ?? self.content, size: size,
+            id: id, envelope: envelope, addedHeaders: prefix ?? self.addedHeaders, content: content ?? self.content,
+            size: size,
             hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
-            clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author,
+            clientAddress: clientAddress, helo: helo, user: user, tls: tls, fromAddressHash: fromAddressHash,
             suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients, hold: hold,
             requestPart: requestPart)
     }

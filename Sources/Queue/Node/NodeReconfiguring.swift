@@ -5,8 +5,8 @@ package import SMTP
 /// Applies a reloaded configuration to the running node.
 extension Node {
     /// Whether the new upstreams and routes can be applied without a restart.
-    package func canTake(_ new: NodeConfiguration) -> Bool {
-        router.canTake(upstreams: new.upstreams, routes: new.routes)
+    package func canApplyWithoutRestart(_ new: NodeConfiguration) -> Bool {
+        router.canReconfigure(upstreams: new.upstreams, routes: new.routes)
     }
 
     /// Replaces the keys that sign delivery reports.

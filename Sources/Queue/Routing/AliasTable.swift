@@ -30,7 +30,7 @@ package struct AliasTable: Hashable, Sendable {
     package var isEmpty: Bool { entries.isEmpty }
 
     /// A canonical text form of the table, for comparing the configurations of nodes.
-    package var listing: String {
+    package var canonicalText: String {
         entries.map { "\($0) \($1.map(\.description).joined(separator: ","))" }.sorted().joined(separator: "\n")
             + "\(delimiters)"
     }
@@ -68,14 +68,15 @@ package struct AliasTable: Hashable, Sendable {
     /// Looks up the address, then the address without its extension, then its domain.
     private func targets(of address: Address) -> [Address]? {
         if let targets = self[address] { return targets.map { $0.completed(by: address) } }
-        let (local, domain) = (address.localPart, address.bytes[address.at...])
+        let (local, domain) = (address.localPart, address.bytes[address.atSignPosition...])
         if let start = local.dropFirst().firstIndex(where: delimiters.contains), local.first != UInt8(ascii: "\""),
             let targets = self[Address(parsed: Array(local[..<start] + domain))]
         {
             return targets.map { target in
                 guard let first = target.localPart.first else { return target.completed(by: address) }
                 if first == UInt8(ascii: "\"") { return target }
-                return Address(parsed: Array(target.localPart + local[start...] + target.bytes[target.at...]))
+                return Address(
+                    parsed: Array(target.localPart + local[start...] + target.bytes[target.atSignPosition...]))
             }
         }
         return self[Address(parsed: Array(domain))]?.map { $0.completed(by: address) }
@@ -99,6 +100,6 @@ extension Address {
     package init?(addressOrDomain text: String) {
         let isDomain = text.hasPrefix(bytes: "@")
         guard let parsed = try? Address(path: (isDomain ? "a" + text : text).utf8), parsed.hasDomain else { return nil }
-        self.init(parsed: isDomain ? Array(parsed.bytes[parsed.at...]) : parsed.bytes)
+        self.init(parsed: isDomain ? Array(parsed.bytes[parsed.atSignPosition...]) : parsed.bytes)
     }
 }

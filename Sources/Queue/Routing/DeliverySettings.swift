@@ -36,7 +36,7 @@ package struct SuppressionSettings: Hashable, Sendable {
 }
 
 /// The limits for mail that is kept until its upstream confirms the delivery. Size and recipients are counted per node.
-package struct KeepSettings: Hashable, Sendable {
+package struct UnconfirmedMailSettings: Hashable, Sendable {
     package static let defaultDuration = Duration.hours(4)
 
     /// Nil if no mail is kept.

@@ -13,7 +13,7 @@ package struct DeliveryWindow: Hashable, Sendable {
         }
     }
 
-    private static let day = 24 * 60
+    private static let minutesPerDay = 24 * 60
 
     /// In minutes after local midnight. If `closes` is before `opens`, the window extends past midnight. Equal values
     /// mean 24 hours.
@@ -35,7 +35,7 @@ package struct DeliveryWindow: Hashable, Sendable {
     ///
     /// The window is open whenever the local clock shows a time in it, so a repeated hour counts twice. If a clock change
     /// skips the whole window, it opens at the change and stays open for its usual length.
-    package func opening(after now: WallTime) -> WallTime? {
+    package func nextOpening(after now: WallTime) -> WallTime? {
         var next = offsets.firstIndex { $0.from > now } ?? offsets.count
         var time = now
         // One iteration for each period in which the UTC offset is constant.
@@ -49,7 +49,9 @@ package struct DeliveryWindow: Hashable, Sendable {
         }
     }
 
-    private var length: Duration { .minutes(Int64(closes - opens + (closes > opens ? 0 : DeliveryWindow.day))) }
+    private var length: Duration {
+        .minutes(Int64(closes - opens + (closes > opens ? 0 : DeliveryWindow.minutesPerDay)))
+    }
 
     /// The start of the first window that closes after `local`, in local time. Nil if `days` is empty.
     private func localOpening(closingAfter local: WallTime) -> WallTime? {
@@ -57,7 +59,7 @@ package struct DeliveryWindow: Hashable, Sendable {
         let sinceMidnight = ((civil.hour * 60 + civil.minute) * 60 + civil.second) * 1000 + civil.millisecond
         let midnight = WallTime(milliseconds: local.milliseconds - Int64(sinceMidnight))
         for ahead in -1...7 where days.contains((civil.weekday + ahead + 7) % 7) {
-            let opening = midnight + .minutes(Int64(ahead * DeliveryWindow.day + opens))
+            let opening = midnight + .minutes(Int64(ahead * DeliveryWindow.minutesPerDay + opens))
             if opening + length > local { return opening }
         }
         return nil

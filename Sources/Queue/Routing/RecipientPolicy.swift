@@ -64,12 +64,14 @@ package struct RecipientPolicy: Hashable, Sendable {
         _ envelope: Envelope, keeping isKept: (Address) -> Bool = { _ in false }
     ) throws(Refusal) -> Envelope {
         var result = envelope
-        (result.recipients, result.options) = ([], envelope.options.choosing([]))
+        (result.recipients, result.options) = ([], envelope.options.selectingRecipients([]))
         var expansions = 0
         let replacements = try envelope.recipients.map { recipient throws(Refusal) -> [Address] in
             let targets = isKept(recipient) ? [recipient] : try destinations(of: recipient)
             expansions += targets.count
-            guard expansions <= Self.maximumExpansions else { throw Self.tooMany(than: Self.maximumExpansions) }
+            guard expansions <= Self.maximumExpansions else {
+                throw Self.refusalForMoreRecipients(than: Self.maximumExpansions)
+            }
             return targets
         }
         // A recipient that the client named keeps its own options, even if an alias leads to it too.
@@ -88,12 +90,12 @@ package struct RecipientPolicy: Hashable, Sendable {
             }
         }
         guard result.recipients.count + archive.count <= Self.maximumRecipients else {
-            throw Self.tooMany(than: Self.maximumRecipients)
+            throw Self.refusalForMoreRecipients(than: Self.maximumRecipients)
         }
         return result
     }
 
-    private static func tooMany(than limit: Int) -> Refusal {
+    private static func refusalForMoreRecipients(than limit: Int) -> Refusal {
         Refusal(reply: Reply(550, 5, 5, 3, "The aliases expand to more than \(limit) recipients: send to fewer"))
     }
 

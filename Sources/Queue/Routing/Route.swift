@@ -59,7 +59,7 @@ package struct Route: Hashable, Sendable {
     package init(upstreams: [String]) { self.upstreams = upstreams }
 
     /// Whether the route has no conditions, and so matches every message.
-    package var takesAll: Bool {
+    package var matchesAllMail: Bool {
         recipientDomains.isEmpty && senderDomains.isEmpty && senders.isEmpty && !hasMessageConditions
     }
 
@@ -153,7 +153,9 @@ extension Route {
         if !clients.isEmpty {
             // An IPv4-mapped address such as `::ffff:10.0.0.9` also matches `10.0.0.0/8`.
             guard let client,
-                clients.contains(where: { $0.contains(client) || client.otherForm.map($0.contains) ?? false })
+                clients.contains(where: {
+                    $0.contains(client) || client.ipv4MappedCounterpart.map($0.contains) ?? false
+                })
             else { return false }
         }
         if let sizeOver, facts.size <= sizeOver.bytes { return false }
@@ -181,7 +183,7 @@ extension Route {
             else { continue }
             names.formUnion(route.upstreams + route.fallback.joined())
             route.senderDomains = []
-            if route.takesAll { return names }
+            if route.matchesAllMail { return names }
         }
         return nil
     }

@@ -16,7 +16,7 @@ package struct Glob: Hashable, Sendable, CustomStringConvertible {
             if position < pattern.count, pattern[position] == UInt8(ascii: "*") {
                 position += 1
                 retry = (position, index)
-            } else if position < pattern.count, Glob.fits(pattern[position], text[index]) {
+            } else if position < pattern.count, Glob.matchesByte(pattern[position], text[index]) {
                 position += 1
                 text.formIndex(after: &index)
             } else if let last = retry {
@@ -30,7 +30,7 @@ package struct Glob: Hashable, Sendable, CustomStringConvertible {
         return pattern[position...].allSatisfy { $0 == UInt8(ascii: "*") }
     }
 
-    private static func fits(_ pattern: UInt8, _ byte: UInt8) -> Bool {
+    private static func matchesByte(_ pattern: UInt8, _ byte: UInt8) -> Bool {
         if pattern == byte || pattern == UInt8(ascii: "?") { return true }
         let letter = pattern | 0x20
         return (0x61...0x7a).contains(letter) && letter == byte | 0x20

@@ -13,7 +13,7 @@ package struct Router: Sendable {
     package typealias Mask = UInt64
     package static let maximumUpstreams = 64
     /// A bit set of the message-level route conditions that a message satisfies.
-    package typealias Marks = UInt64
+    package typealias ConditionMarks = UInt64
     package static let maximumMarkedRoutes = 64
 
     /// Indexed by upstream number. An upstream that a reload removed keeps its number, but gets no mail.
@@ -25,14 +25,14 @@ package struct Router: Sendable {
 
     package var monitor: UpstreamMonitor
     package var limits: Limits
-    package var cost: Cost
+    package var cost: CostTracker
     package var providers: Providers
     package internal(set) var classifier: ReplyClassifier
     /// Per upstream, the number of deliveries that wait to start on this node. The caller updates it before a choice.
-    package internal(set) var ready: [Int]
+    package internal(set) var readyJobCounts: [Int]
     // Per upstream, cached settings that every choice reads.
     private(set) var weights: [Double] = []
-    private(set) var paces: [Double] = []
+    private(set) var lowestRatesPerSecond: [Double] = []
     private(set) var hasProviderLimits: [Bool] = []
     var roundRobin: WeightedRoundRobin
     // Scratch space that `choose` reuses, so that it does not allocate memory.
@@ -54,37 +54,39 @@ package struct Router: Sendable {
         self.settings = settings
         self.classifier = classifier
         monitor = UpstreamMonitor(upstreams: upstreams, settings: settings, me: me)
-        ready = upstreams.map { _ in 0 }
+        readyJobCounts = upstreams.map { _ in 0 }
         roundRobin = WeightedRoundRobin(upstreamCount: upstreams.count)
         var providers = Providers.builtIn
-        let numbers = Router.numbers(of: upstreams, in: &providers)
+        let numbers = Router.limitedProviderIDs(of: upstreams, in: &providers)
         self.providers = providers
-        limits = Limits(upstreams: upstreams, me: me, start: start, providers: numbers)
-        cost = Cost(upstreams: upstreams, me: me, preference: settings.costPreference)
-        setRoutes(Router.complete(routes, upstreams, bounceUpstreams))
+        limits = Limits(upstreams: upstreams, me: me, processStartOrder: start, providers: numbers)
+        cost = CostTracker(upstreams: upstreams, me: me, preference: settings.costPreference)
+        setRoutes(Router.addingImplicitRoutes(routes, upstreams, bounceUpstreams))
     }
 
     /// Installs the routes and refreshes the cached upstream settings.
     private mutating func setRoutes(_ routes: [Route]) {
         nullSenderMask = upstreams.indices.reduce(0) { upstreams[$1].nullSender ? $0 | 1 << Mask($1) : $0 }
-        weights = upstreams.map { max($0.weight, Router.leastWeight) }
-        paces = upstreams.map { $0.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude }
+        weights = upstreams.map { max($0.weight, Router.minimumWeight) }
+        lowestRatesPerSecond = upstreams.map { $0.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude }
         hasProviderLimits = upstreams.map { !$0.perProvider.isEmpty }
         candidates.reserveCapacity(upstreams.count)
         table.replace(by: routes, upstreams: upstreams.map(\.name))
     }
 
     /// The IDs of the providers that have a `perProvider` limit.
-    private static func numbers(of upstreams: [Upstream], in providers: inout Providers) -> [String: ProviderID] {
+    private static func limitedProviderIDs(of upstreams: [Upstream], in providers: inout Providers) -> [String:
+        ProviderID]
+    {
         let limited = Set(upstreams.flatMap(\.perProvider.keys)).subtracting(["*"]).sorted()
         return Dictionary(uniqueKeysWithValues: limited.map { ($0, providers.id(named: $0)) })
     }
 
     // MARK: Reloading
 
-    /// Whether `reconfigure` can apply this configuration. Upstream numbers and `Marks` bits are never reused, so running out of
+    /// Whether `reconfigure` can apply this configuration. Upstream numbers and `ConditionMarks` bits are never reused, so running out of
     /// either requires a restart. Changing an upstream's type requires a restart too.
-    package func canTake(upstreams new: [Upstream], routes: [Route]) -> Bool {
+    package func canReconfigure(upstreams new: [Upstream], routes: [Route]) -> Bool {
         Set(upstreams.map(\.name) + new.map(\.name)).count <= Router.maximumUpstreams && table.hasRoom(for: routes)
             && new.allSatisfy { one in upstreams.first { $0.name == one.name }.map { $0.kind == one.kind } ?? true }
     }
@@ -108,7 +110,7 @@ package struct Router: Sendable {
         let added = new.filter { one in !upstreams.contains { $0.name == one.name } }
         upstreams += added
         monitor.reconfigure(upstreams, removed: removed)
-        ready += added.map { _ in 0 }
+        readyJobCounts += added.map { _ in 0 }
         roundRobin = WeightedRoundRobin(upstreamCount: upstreams.count)
         var limited = upstreams
         // An account's connection limit is the lowest among its upstreams, so lift the limits of removed upstreams.
@@ -116,9 +118,9 @@ package struct Router: Sendable {
             limited[index].maximumConnections = Int(Int32.max)
         }
         limits.reconfigure(
-            upstreams: limited, providers: Router.numbers(of: upstreams, in: &providers), at: now)
+            upstreams: limited, providers: Router.limitedProviderIDs(of: upstreams, in: &providers), at: now)
         cost.reconfigure(upstreams: upstreams, preference: settings.costPreference)
-        setRoutes(Router.complete(routes, new, bounceUpstreams))
+        setRoutes(Router.addingImplicitRoutes(routes, new, bounceUpstreams))
     }
 
     package mutating func change(settings new: RoutingSettings) {
@@ -133,7 +135,7 @@ package struct Router: Sendable {
         upstreams.indices.first { upstreams[$0].name == name && !monitor.health[$0].isRemoved }
     }
 
-    private static func complete(
+    private static func addingImplicitRoutes(
         _ routes: [Route], _ upstreams: [Upstream], _ bounceUpstreams: [String]
     ) -> [Route] {
         var all = routes
@@ -143,31 +145,33 @@ package struct Router: Sendable {
             all.insert(bounces, at: 0)
         }
         // Every message needs a route, so mail that matches none may use any upstream.
-        if !all.contains(where: \.takesAll) { all.append(Route(upstreams: upstreams.map(\.name))) }
+        if !all.contains(where: \.matchesAllMail) { all.append(Route(upstreams: upstreams.map(\.name))) }
         return all
     }
 
     // MARK: Routes
 
     /// The message-level route conditions that a message satisfies. Computed once, when the message arrives.
-    package func marks(for facts: RouteFacts) -> Marks { table.marks(for: facts) }
+    package func marks(for facts: RouteFacts) -> ConditionMarks { table.marks(for: facts) }
 
     /// Whether any route has message-level conditions.
     package var hasConditions: Bool { table.hasConditions }
 
-    package func route(sender: Address?, recipient: Address, marks: Marks = 0) -> Int {
+    package func route(sender: Address?, recipient: Address, marks: ConditionMarks = 0) -> Int {
         table.route(sender: sender, recipient: recipient, marks: marks)
     }
 
     /// The route's own retry schedule; nil if it uses the global one.
-    package func retry(route: Int) -> [Duration]? { table[route]?.retry }
+    package func retrySchedule(route: Int) -> [Duration]? { table[route]?.retry }
     package func lifetime(route: Int) -> Duration? { table[route]?.lifetime }
 
     package func priority(route: Int) -> Int8? { table.priority(of: route) }
 
     package var hasWindows: Bool { table.hasWindows }
     /// When the route's delivery window opens next; nil if the route may deliver now.
-    package func opening(route: Int, after now: WallTime) -> WallTime? { table[route]?.window?.opening(after: now) }
+    package func nextWindowOpening(route: Int, after now: WallTime) -> WallTime? {
+        table[route]?.window?.nextOpening(after: now)
+    }
 
     /// The number of a pseudo-route that contains only this upstream.
     package func route(by upstream: Int) -> Int { RouteTable.route(by: upstream) }
@@ -188,7 +192,7 @@ package struct Router: Sendable {
     }
 
     /// The upstream's configured share, 0 to 1, in the last route that lists it as a primary upstream.
-    package func wantedShare(_ index: Int) -> Double {
+    package func configuredShare(_ index: Int) -> Double {
         guard let tier = table.firstTiers.last(where: { $0.contains(index) }) else { return 0 }
         let total = tier.reduce(0) { $0 + upstreams[$1].weight }
         return total > 0 ? upstreams[index].weight / total : 0
@@ -200,7 +204,7 @@ package struct Router: Sendable {
     }
 
     /// Whether any upstream has time-based accounting: rate limits, provider limits, a price or a warm-up plan.
-    package var needsTime: Bool {
+    package var hasTimeBasedAccounting: Bool {
         upstreams.contains {
             !$0.rates.isEmpty || !$0.perProvider.isEmpty || $0.warmup != nil || $0.price != nil
         }
@@ -211,7 +215,7 @@ package struct Router: Sendable {
 
     package mutating func change(classifier: ReplyClassifier) { self.classifier = classifier }
 
-    package mutating func record(ready jobs: Int, at upstream: Int) { ready[upstream] = jobs }
+    package mutating func record(ready jobs: Int, at upstream: Int) { readyJobCounts[upstream] = jobs }
 }
 
 extension Router.Mask {

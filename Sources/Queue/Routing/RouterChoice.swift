@@ -8,10 +8,10 @@ extension Router {
         case probe(Int)
         /// The provider blocks every usable upstream, or has only just unblocked it. The next message may go at
         /// `nextProbe`.
-        case noneTrusted(nextProbe: Instant)
-        /// The remaining upstreams have used up a daily limit or a budget, and cannot take mail for more than `longestWaitInLine`.
+        case allBlocked(nextProbe: Instant)
+        /// The remaining upstreams have used up a daily limit or a budget, and cannot take mail for more than `maximumWaitForLimit`.
         /// Retry at `until`.
-        case noneFree(until: Instant)
+        case allAtLimit(until: Instant)
         /// The route has upstreams that were not excluded, but none of them is usable now.
         case noneUsable
         /// Every upstream of the route was excluded.
@@ -20,7 +20,7 @@ extension Router {
         var upstream: Int? {
             switch self {
             case .upstream(let index), .probe(let index): index
-            case .noneTrusted, .noneFree, .noneUsable, .exhausted: nil
+            case .allBlocked, .allAtLimit, .noneUsable, .exhausted: nil
             }
         }
     }
@@ -28,26 +28,26 @@ extension Router {
     /// The factors of an upstream's current weight for one provider. All but `configured` are 0 to 1, and 0 rules the
     /// upstream out.
     struct Factors {
-        var configured: Double
+        var configuredWeight: Double
         var health: Double
         var reputation: Double
         var headroom: Double
         var cost: Double
 
-        var weight: Double { configured * health * reputation * headroom * cost }
+        var weight: Double { configuredWeight * health * reputation * headroom * cost }
     }
 
     /// Replaces a configured weight of 0, so that such an upstream gets mail only when no other is usable.
-    static let leastWeight = 1e-9
+    static let minimumWeight = 1e-9
     /// An upstream keeps its full weight while at least this fraction of its tightest limit is free, so that shares
     /// stay as configured until a limit is near.
     private static let fullWeightHeadroom = 0.25
     /// An upstream is skipped if its limit stays exhausted for longer than this. For a shorter wait, mail can queue for the
     /// upstream.
-    private static let longestWaitInLine = Duration.seconds(30)
+    private static let maximumWaitForLimit = Duration.seconds(30)
     private static let longestWaitWithCapacity = Duration.seconds(5)
     /// How often to recheck an exhausted budget, because no event signals the start of a new day.
-    private static let budgetWait = Duration.minutes(10)
+    private static let budgetRecheckInterval = Duration.minutes(10)
     private static let probeWait = Duration.minutes(1)
 
     /// Chooses by weight among the usable upstreams that are not excluded, and advances the round robin.
@@ -76,7 +76,7 @@ extension Router {
             for index in tier where allowed & (1 << Mask(index)) != 0 {
                 var factors = factors(of: index, provider, isPaced: heedsOthers, at: now)
                 if factors.health <= 0 { continue }
-                if !heedsOthers { factors.reputation = max(factors.reputation, Router.leastWeight) }
+                if !heedsOthers { factors.reputation = max(factors.reputation, Router.minimumWeight) }
                 isAnyUsable = true
                 if factors.reputation <= 0 {
                     if factors.headroom > 0, factors.cost > 0,
@@ -85,19 +85,19 @@ extension Router {
                         return .probe(index)
                     }
                 } else if factors.cost <= 0 {
-                    freeAt = min(freeAt ?? .distantFuture, now + Router.budgetWait)
+                    freeAt = min(freeAt ?? .distantFuture, now + Router.budgetRecheckInterval)
                 } else if factors.headroom <= 0 {
-                    let free = whenFree(index, provider, isPaced: heedsOthers, at: now)
-                    if free - now > Router.longestWaitInLine {
+                    let free = nextAvailableTime(index, provider, isPaced: heedsOthers, at: now)
+                    if free - now > Router.maximumWaitForLimit {
                         freeAt = min(freeAt ?? .distantFuture, free)
                     } else {
-                        let wait = Double(ready[index] + 1) / pace(index, provider)
+                        let wait = Double(readyJobCounts[index] + 1) / lowestRatePerSecond(index, provider)
                         if shortest.map({ wait < $0.wait }) ?? true { shortest = (index, wait) }
                     }
                 } else {
                     candidates.append(WeightedRoundRobin.Candidate(upstream: index, share: factors.weight))
                     weights += factors.weight
-                    configured += factors.configured
+                    configured += factors.configuredWeight
                     areReturning =
                         areReturning && factors.reputation < 1
                         && monitor.reputation.isReturning(upstream: index, provider: provider)
@@ -114,7 +114,7 @@ extension Router {
                 let chosen = roundRobin.next(
                     route: route, provider: provider, among: candidates, idle: idle, random: &random, at: now)
                 guard areReturning,
-                    let next = monitor.reputation.waitWithoutOthers(upstream: chosen, provider: provider, at: now)
+                    let next = monitor.reputation.reserveLastResortSend(upstream: chosen, provider: provider, at: now)
                 else { return .upstream(chosen) }
                 trustedAt = min(trustedAt ?? .distantFuture, next)
                 continue
@@ -122,9 +122,9 @@ extension Router {
             if let shortest { return .upstream(shortest.upstream) }
         }
         if !isAnyUsable { return .noneUsable }
-        if let trustedAt { return .noneTrusted(nextProbe: trustedAt) }
-        if let freeAt { return .noneFree(until: freeAt) }
-        return .noneTrusted(nextProbe: nextProbe(of: allowed, provider, at: now))
+        if let trustedAt { return .allBlocked(nextProbe: trustedAt) }
+        if let freeAt { return .allAtLimit(until: freeAt) }
+        return .allBlocked(nextProbe: nextProbe(of: allowed, provider, at: now))
     }
 
     /// Whether the route has a usable upstream that is not excluded, blocked by the provider or over its budget.
@@ -143,13 +143,14 @@ extension Router {
     func hasCapacity(_ index: Int, for provider: ProviderID, at now: Instant) -> Bool {
         let factors = factors(of: index, provider, at: now)
         return factors.reputation > 0 && factors.cost > 0 && factors.headroom > 0
-            && Double(ready[index]) / pace(index, provider) < Router.longestWaitWithCapacity.inSeconds
+            && Double(readyJobCounts[index]) / lowestRatePerSecond(index, provider)
+                < Router.longestWaitWithCapacity.inSeconds
     }
 
     func factors(of index: Int, _ provider: ProviderID, isPaced: Bool = true, at now: Instant) -> Factors {
         let headroom = limits.headroom(upstream: index, provider: provider, isPaced: isPaced, at: now)
         return Factors(
-            configured: weight(index), health: monitor.healthFactor(of: index, at: now),
+            configuredWeight: weight(index), health: monitor.healthFactor(of: index, at: now),
             reputation: monitor.reputationFactor(of: index, provider, at: now),
             headroom: min(1, headroom / Router.fullWeightHeadroom), cost: cost.factor(upstream: index))
     }
@@ -162,7 +163,7 @@ extension Router {
 
     func weight(_ index: Int) -> Double { weights[index] }
 
-    private mutating func whenFree(
+    private mutating func nextAvailableTime(
         _ index: Int, _ provider: ProviderID, isPaced: Bool, at now: Instant
     ) -> Instant {
         switch limits.reserve(upstream: index, provider: provider, recipients: 1, isPaced: isPaced, at: now) {
@@ -174,11 +175,11 @@ extension Router {
     }
 
     /// The upstream's lowest configured rate, per second, for this provider's mail.
-    package func pace(_ index: Int, _ provider: ProviderID) -> Double {
-        guard hasProviderLimits[index] else { return paces[index] }
+    package func lowestRatePerSecond(_ index: Int, _ provider: ProviderID) -> Double {
+        guard hasProviderLimits[index] else { return lowestRatesPerSecond[index] }
         let limits = upstreams[index].perProvider
         let special = limits[providers.name(provider)] ?? limits["*"]
-        return min(paces[index], special?.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude)
+        return min(lowestRatesPerSecond[index], special?.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude)
     }
 
     private func nextProbe(of allowed: Mask, _ provider: ProviderID, at now: Instant) -> Instant {

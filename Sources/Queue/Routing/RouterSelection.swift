@@ -7,11 +7,11 @@ package struct RoutingRequest: Sendable {
     package let isNullSender: Bool
     /// The upstreams that rejected the mail in this try, and those that cannot carry it.
     package var tried: Router.Mask = 0
-    package var unable: Router.Mask = 0
+    package var incapableUpstreams: Router.Mask = 0
     /// The upstreams that the mail has left because they stalled. They are its last resort.
     package var stalled: Router.Mask = 0
     /// The upstream that should make this retry, as after greylisting.
-    package var preferred: Int?
+    package var preferredUpstream: Int?
 
     package init(route: Int, mail: MailKey, isNullSender: Bool) {
         self.route = route
@@ -29,8 +29,8 @@ extension Router {
         let choice = chooseAvailable(request, idle: idle, random: &random, at: now)
         guard let upstream = choice.upstream else { return choice }
         if request.tried != 0 { monitor.countFailover(to: upstream, for: request.mail.sender, at: now) }
-        if monitor.silent != 0, monitor.isSilent(upstream, for: request.mail) {
-            monitor.confirmations[upstream].probed(at: now)
+        if monitor.silentUpstreams != 0, monitor.isSilent(upstream, for: request.mail) {
+            monitor.confirmations[upstream].recordProbe(at: now)
         }
         return choice
     }
@@ -51,9 +51,9 @@ extension Router {
                 isNullSender: request.isNullSender,
                 idle: idle, heedsOthers: heedsOthers, random: &random, at: now)
         }
-        let excluded = request.tried | request.unable
+        let excluded = request.tried | request.incapableUpstreams
         let avoided = avoidedUpstreams(request, &random, at: now)
-        if let preferred = request.preferred, !avoided.has(upstream: preferred) {
+        if let preferred = request.preferredUpstream, !avoided.has(upstream: preferred) {
             let choice = choose(excluding: excluded | ~Mask.only(preferred), idle: 0)
             if choice.upstream == preferred { return choice }
         }
@@ -62,19 +62,19 @@ extension Router {
                 excluding: ~alternatives(for: request, to: avoided, at: now), idle: idle)
         {
             for left in upstreams.indices
-            where monitor.isCongested(left, at: now) && usable(for: request).has(upstream: left) {
+            where monitor.isCongested(left, at: now) && usableUpstreams(for: request).has(upstream: left) {
                 monitor.moves[left].add(to: chosen, at: now)
             }
             return .upstream(chosen)
         }
         let choice = choose(excluding: excluded, idle: idle)
         switch choice {
-        case .noneTrusted where request.tried == 0: break
-        case .noneFree where request.tried == 0 && limits.hasPaces: break
+        case .allBlocked where request.tried == 0: break
+        case .allAtLimit where request.tried == 0 && limits.hasThrottles: break
         default: return choice
         }
         // The block or throttling may be specific to other senders. Ignore it unless this sender was rejected too.
-        if monitor.refusedSenders.contains(request.mail.sender, at: request.mail.place, now) { return choice }
+        if monitor.refusedSenders.contains(request.mail.sender, at: request.mail.refusalSource, now) { return choice }
         return choose(excluding: excluded, idle: idle, heedsOthers: false)
     }
 
@@ -83,7 +83,7 @@ extension Router {
     private func avoidedUpstreams(_ request: RoutingRequest, _ random: inout SeededRandom, at now: Instant) -> Mask {
         var avoided = request.stalled
         var ejected: Mask = 0
-        for upstream in ready.indices {
+        for upstream in readyJobCounts.indices {
             guard let (share, reason) = monitor.restriction(of: upstream, for: request.mail, at: now) else { continue }
             if reason != .ejected {
                 avoided |= Mask.only(upstream)
@@ -93,7 +93,7 @@ extension Router {
         }
         guard ejected != 0, avoided != 0 else { return avoided | ejected }
         // An ejected upstream may have recovered, so it is a better choice than one that hangs now.
-        let hanging = request.stalled | Mask(ready.indices) { monitor.congestion[$0].stalledFor != nil }
+        let hanging = request.stalled | Mask(readyJobCounts.indices) { monitor.congestion[$0].stalledFor != nil }
         let needsEjected =
             avoided & hanging & ~ejected != 0 && alternatives(for: request, to: avoided | ejected, at: now) == 0
         return needsEjected ? avoided : avoided | ejected
@@ -101,13 +101,14 @@ extension Router {
 
     /// The upstreams, apart from `avoided` and those already tried, that could start the mail soon.
     func alternatives(for request: RoutingRequest, to avoided: Mask, at now: Instant) -> Mask {
-        let others = usable(for: request) & ~(avoided | request.tried)
+        let others = usableUpstreams(for: request) & ~(avoided | request.tried)
         return Mask(upstreams.indices) {
             others.has(upstream: $0) && hasCapacity($0, for: request.mail.provider, at: now)
         }
     }
 
-    private func usable(for request: RoutingRequest) -> Mask {
-        mask(route: request.route, isNullSender: request.isNullSender) & ~request.unable & monitor.usable
+    private func usableUpstreams(for request: RoutingRequest) -> Mask {
+        mask(route: request.route, isNullSender: request.isNullSender) & ~request.incapableUpstreams
+            & monitor.usableUpstreams
     }
 }

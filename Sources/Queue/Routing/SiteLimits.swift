@@ -7,7 +7,7 @@ package struct SiteLimits: Codable, Hashable, Sendable {
     package var messages: Int
     package var messagesFrom: String
 
-    private static let usualConnections = 10
+    private static let defaultConnectionLimit = 10
     /// `ops/docs/reference/direct.md` gives the sources.
     private static let builtIn: [String: (connections: Int, messages: Int)] = [
         "apple": (10, 5), "comcast": (25, 100), "google": (10, 50), "microsoft": (10, 50), "microsoft-365": (5, 50),
@@ -17,7 +17,7 @@ package struct SiteLimits: Codable, Hashable, Sendable {
     package init(of upstream: Upstream, at provider: String) {
         let defaults = Self.builtIn[provider]
         let origin = defaults == nil ? "the default" : "the default for \(provider)"
-        (connections, connectionsFrom) = (defaults?.connections ?? Self.usualConnections, origin)
+        (connections, connectionsFrom) = (defaults?.connections ?? Self.defaultConnectionLimit, origin)
         (messages, messagesFrom) = (defaults?.messages ?? upstream.maximumMessagesPerConnection, origin)
         if upstream.hasOwnMessageLimit {
             (messages, messagesFrom) = (upstream.maximumMessagesPerConnection, "maximumMessagesPerConnection")

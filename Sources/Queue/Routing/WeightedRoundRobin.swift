@@ -21,16 +21,16 @@ struct WeightedRoundRobin: Sendable {
 
     private struct Pair: Sendable {
         var credits: [Double]
-        var used: Instant
+        var lastUsedAt: Instant
     }
 
     /// The limit on (route, provider) pairs with state. Beyond it the least recently used are evicted, which only
     /// affects the order of their next few turns.
     static let maximumPairs = 4096
     /// To reuse an idle connection, an upstream may get this many messages ahead of its share, and another as far behind.
-    private static let stickiness = 2.0
+    private static let idleConnectionCreditSlack = 2.0
     /// Credits that differ by less than this are equal, apart from rounding. The route's earlier upstream wins a tie.
-    private static let tie = 1e-9
+    private static let tieTolerance = 1e-9
 
     private let upstreamCount: Int
     private var pairs: [Key: Pair] = [:]
@@ -49,7 +49,7 @@ struct WeightedRoundRobin: Sendable {
         if candidates.count == 1 { return candidates[0].upstream }
         let key = Key(route: route, provider: provider)
         let place = pairs.index(forKey: key) ?? insert(key, candidates, &random, at: now)
-        pairs.values[place].used = now
+        pairs.values[place].lastUsedAt = now
         return WeightedRoundRobin.choose(candidates, idle: idle, &pairs.values[place].credits)
     }
 
@@ -59,12 +59,15 @@ struct WeightedRoundRobin: Sendable {
         for candidate in candidates {
             let index = candidate.upstream
             credits[index] += candidate.share
-            if best < 0 || credits[index] > credits[best] + tie { best = index }
-            if idle & (1 << Router.Mask(index)) != 0, bestIdle < 0 || credits[index] > credits[bestIdle] + tie {
+            if best < 0 || credits[index] > credits[best] + tieTolerance { best = index }
+            if idle & (1 << Router.Mask(index)) != 0, bestIdle < 0 || credits[index] > credits[bestIdle] + tieTolerance
+            {
                 bestIdle = index
             }
         }
-        if bestIdle >= 0, credits[bestIdle] > -stickiness, credits[best] < stickiness { best = bestIdle }
+        if bestIdle >= 0, credits[bestIdle] > -idleConnectionCreditSlack, credits[best] < idleConnectionCreditSlack {
+            best = bestIdle
+        }
         credits[best] -= 1
         return best
     }
@@ -75,20 +78,21 @@ struct WeightedRoundRobin: Sendable {
     private mutating func insert(
         _ key: Key, _ candidates: [Candidate], _ random: inout SeededRandom, at now: Instant
     ) -> Dictionary<Key, Pair>.Index {
-        if pairs.count >= WeightedRoundRobin.maximumPairs { forgetHalf() }
+        if pairs.count >= WeightedRoundRobin.maximumPairs { evictOldestHalf() }
         var credits = Array(repeating: 0.0, count: upstreamCount)
         if key.provider != .other {
             for _ in 0..<Int(random.next() % UInt64(min(16 * candidates.count, 256))) {
                 _ = WeightedRoundRobin.choose(candidates, idle: 0, &credits)
             }
         }
-        pairs[key] = Pair(credits: credits, used: now)
+        pairs[key] = Pair(credits: credits, lastUsedAt: now)
         guard let place = pairs.index(forKey: key) else { preconditionFailure("what was put in is there") }
         return place
     }
 
-    private mutating func forgetHalf() {
-        let oldest = pairs.sorted { ($0.value.used, $0.key) < ($1.value.used, $1.key) }.prefix(pairs.count / 2)
+    private mutating func evictOldestHalf() {
+        let oldest = pairs.sorted { ($0.value.lastUsedAt, $0.key) < ($1.value.lastUsedAt, $1.key) }.prefix(
+            pairs.count / 2)
         for (key, _) in oldest { pairs[key] = nil }
     }
 }

@@ -6,38 +6,38 @@ extension Endpoints {
     package static let keys = QueryEndpoint<KeysAnswer>.get("keys", .read, "baton key list")
     package static let addKey = Endpoint<CredentialRequest, SavedCredential>
         .post("keys", .administer, audit: "key add", needsMajority: true)
-        .accepting(
+        .acceptingFields(
             .name, .senders, .messagesPerHour, .recipientsPerHour, .priority, .tracking, .networks, .expires, .replace,
             .smtp, .bounceMail, .key, .ses, .accessKeyId)
     package static let rotateKey = Endpoint<CredentialRequest, SavedCredential>
         .post("keys/rotate", .administer, audit: "key rotate", needsMajority: true)
-        .accepting(.name, .keep, .finish, .expires, .key, .ses, .accessKeyId)
+        .acceptingFields(.name, .keep, .finish, .expires, .key, .ses, .accessKeyId)
     package static let removeKey = Endpoint<CredentialRequest, RemovedCredential>
         .post("keys/remove", .administer, audit: "key remove")
-        .accepting(.name, .hold)
+        .acceptingFields(.name, .hold)
     package static let users = QueryEndpoint<UsersAnswer>.get("users", .read, "baton user list")
     package static let addUser = Endpoint<CredentialRequest, SavedCredential>
         .post("users", .administer, audit: "user add", needsMajority: true)
-        .accepting(
+        .acceptingFields(
             .name, .senders, .messagesPerHour, .recipientsPerHour, .priority, .tracking, .networks, .expires, .replace,
             .maximumMessageSize, .providerHeaders, .password, .newPassword)
     package static let rotateUser = Endpoint<CredentialRequest, SavedCredential>
         .post("users/rotate", .administer, audit: "user rotate", needsMajority: true)
-        .accepting(.name, .keep, .finish, .expires, .password)
+        .acceptingFields(.name, .keep, .finish, .expires, .password)
     package static let removeUser = Endpoint<CredentialRequest, RemovedCredential>
         .post("users/remove", .administer, audit: "user remove")
-        .accepting(.name, .hold)
+        .acceptingFields(.name, .hold)
     package static let domains = QueryEndpoint<DomainsAnswer>.get("domains", .read, "baton domain list")
     package static let addDomain = Endpoint<DomainRequest, DomainsAnswer.Domain>
         .post("domains", .administer, audit: "domain add", needsMajority: true)
     package static let rotateDomain = Endpoint<DomainRequest, DomainsAnswer.Domain>
         .post("domains/{name}/rotate", .administer, audit: "domain rotate", needsMajority: true)
-        .accepting(.subdomains, .selector, .key)
+        .acceptingFields(.subdomains, .selector, .key)
     package static let activateDomain = Endpoint<Attribution, DoneAnswer>
         .post("domains/{name}/activate", .administer, audit: "domain activate", needsMajority: true)
     package static let removeDomain = Endpoint<Attribution, DoneAnswer>
         .post("domains/{name}/remove", .administer, audit: "domain remove")
-    package static let keyMail = Endpoint<Query<KeyMailParameter>, [String]>.peer("GET", "key-mail")
+    package static let queuedMailOfKey = Endpoint<Query<KeyMailParameter>, [String]>.peer("GET", "key-mail")
     package static let storedResponses = Endpoint<Query<StoredResponsesParameter>, [StoredResponse]>.peer(
         "GET", "requests")
     package static let storedResponse = QueryEndpoint<StoredResponse>.peer("GET", "requests/{name}")

@@ -19,7 +19,7 @@ internal import Submission
 struct KeyAccount: Account, CampaignAPI {
     /// The most messages that one pass of a bulk cancellation selects.
     private static let cancellationsPerPass = 4000
-    private static let maximumPasses = 250
+    private static let maximumCancellationPasses = 250
     private static let auditReason = "requested with an API key"
 
     private static let routes = RouteTable(campaignRoutes)
@@ -50,7 +50,7 @@ struct KeyAccount: Account, CampaignAPI {
     }
 
     /// Returns 0 if the history is off or unreadable (see `baton status`). It must not fail: clients call it before sending.
-    func sentInLastDay() async -> Int {
+    func recipientCountInLastDay() async -> Int {
         var query = ReportQuery(lastDayBefore: await services.state.time(), by: .user)
         query.user = key.name
         let report = try? await HistoryService(services).totals(query)
@@ -68,24 +68,24 @@ struct KeyAccount: Account, CampaignAPI {
         case .message(let id):
             let outcomes = try await cancel(ids: [id.description])
             // A message that has left the queue has no outcome.
-            guard outcomes["done"] == 1 || outcomes["nothingToDo"] == 1 else { throw RequestError.tooLate }
+            guard outcomes["done"] == 1 || outcomes["nothingToDo"] == 1 else { throw RequestError.tooLateToCancel }
         case .senderDomain(let domain): try await cancelAll(KeyMailQuery(user: key.name, senderDomain: domain))
         case .batch(let id): try await cancelAll(KeyMailQuery(user: key.name, batch: id))
         }
     }
 
     private func cancelAll(_ query: KeyMailQuery) async throws {
-        for _ in 0..<KeyAccount.maximumPasses {
+        for _ in 0..<KeyAccount.maximumCancellationPasses {
             let found = await services.queuedMail(query, limit: KeyAccount.cancellationsPerPass)
             if !found.ids.isEmpty {
                 _ = try await cancel(ids: found.ids)
             } else if found.silent.isEmpty {
                 return
             } else {
-                throw KeyAccount.incomplete(PeerAnswers.errorSuffix(silent: found.silent))
+                throw KeyAccount.incompleteCancellationError(PeerAnswers.errorSuffix(silent: found.silent))
             }
         }
-        throw KeyAccount.incomplete()
+        throw KeyAccount.incompleteCancellationError()
     }
 
     /// Cancels the messages and returns their counts by outcome. If any has left the queue, cancels none and returns no counts.
@@ -94,24 +94,25 @@ struct KeyAccount: Account, CampaignAPI {
         (action.ids, action.reason) = (ids, KeyAccount.auditReason)
         let answer: ActionAnswer
         do {
-            answer = try await QueueService(services).act(action, for: caller("queue", reason: KeyAccount.auditReason))
+            answer = try await QueueService(services).performAction(
+                action, for: caller("queue", reason: KeyAccount.auditReason))
         } catch {
             guard error.kind == .notFound else { throw RequestError(.notNow, error.text) }
             return [:]
         }
         let settled: Set = ["done", "sent", "unanswered", "notFound", "nothingToDo"]
-        guard settled.isSuperset(of: answer.outcomes.keys) else { throw KeyAccount.incomplete() }
+        guard settled.isSuperset(of: answer.outcomes.keys) else { throw KeyAccount.incompleteCancellationError() }
         return answer.outcomes
     }
 
-    private static func incomplete(_ detail: String = "") -> RequestError {
+    private static func incompleteCancellationError(_ detail: String = "") -> RequestError {
         RequestError(.notNow, "the cancellation is not confirmed for all messages\(detail); repeat the request")
     }
 
     // MARK: Suppressions
 
     func suppressions() async throws -> [SuppressedAddress] {
-        await services.catchUp()
+        await services.catchUpStore()
         let entries = try await withTransientErrors {
             try await SuppressionSource(services).entries(causedBy: key.name, at: services.state.time())
         }
@@ -122,7 +123,7 @@ struct KeyAccount: Account, CampaignAPI {
         guard addresses.count <= SuppressionService.maximumSuppressions else {
             throw RequestError(.tooLarge, "at most \(SuppressionService.maximumSuppressions) addresses in one request")
         }
-        await services.catchUp()
+        await services.catchUpStore()
         let records = try await withTransientErrors {
             try await SuppressionSource(services).find(
                 Set(addresses.flatMap(Suppression.keys)), at: services.state.time())
@@ -132,7 +133,7 @@ struct KeyAccount: Account, CampaignAPI {
 
     func remove(_ suppressions: [SuppressedAddress]) async throws {
         let list = SuppressionService(services, for: caller("suppressions remove", reason: KeyAccount.auditReason))
-        for addresses in PeerMessage.parts(suppressions.map(\.address)) {
+        for addresses in PeerMessage.idBatches(suppressions.map(\.address)) {
             _ = try await withTransientErrors {
                 try await list.remove(SuppressionsRequest(addresses.map { .init(address: $0) }))
             }
@@ -146,13 +147,13 @@ struct KeyAccount: Account, CampaignAPI {
     }
 
     func unsubscribes() async throws -> [UnsubscribedAddress] {
-        await services.catchUp()
+        await services.catchUpStore()
         var all: [UnsubscribedAddress] = []
         var next: String? = key.name + "\t"
         while let after = next {
             let page = try await withTransientErrors {
                 try await UnsubscribeService(services, for: caller(nil)).page(
-                    user: key.name, after: after, limit: RequestLimits.listed)
+                    user: key.name, after: after, limit: RequestLimits.maximumPageSize)
             }
             all += page.unsubscribes.map {
                 UnsubscribedAddress(
@@ -178,7 +179,7 @@ struct KeyAccount: Account, CampaignAPI {
         CampaignService(broadcasts, for: Caller(of: request, origin: client), apiKey: key.name)
     }
 
-    func forward(_ call: MailAPIRequest) async -> (status: Int, json: [UInt8]) {
+    func forwardCampaignRequest(_ call: MailAPIRequest) async -> (status: Int, json: [UInt8]) {
         let response = await KeyAccount.routes.respond(
             to: call, from: .user(name: key.name, role: .operate), user: key.name, in: self)
         return (response.status, response.body)

@@ -19,22 +19,22 @@ extension NodeServices {
     /// Returns the ids of up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. A
     /// dead node's mail is listed by the nodes that hold replicas of its journals.
     func queuedMail(_ query: KeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
-        let endpoint = Endpoints.keyMail.query(.user, query.user).query(.senderDomain, query.senderDomain)
+        let endpoint = Endpoints.queuedMailOfKey.query(.user, query.user).query(.senderDomain, query.senderDomain)
             .query(.batch, query.batch).query(.limit, "\(limit)")
         let alive = await otherNodes().filter(\.status.isAlive)
-        let peers = await gather(endpoint, from: alive, timeout: PeerTimeout.listing)
-        let ids = await queuedMailHere(query, limit: limit) + peers.responses.flatMap(\.answer)
+        let peers = await gatherFromPeers(endpoint, from: alive, timeout: PeerTimeout.listing)
+        let ids = await localQueuedMail(query, limit: limit) + peers.responses.flatMap(\.answer)
         return (Array(Set(ids).sorted().prefix(limit)), peers.silent)
     }
 
-    package func queuedMailHere(_ parameters: Query<KeyMailParameter>) async -> [String] {
+    package func localQueuedMail(_ parameters: Query<KeyMailParameter>) async -> [String] {
         let query = KeyMailQuery(
             user: parameters[.user], senderDomain: parameters[.senderDomain], batch: parameters[.batch])
-        let limit = parameters[.limit].flatMap { UInt16($0) }.map(Int.init) ?? RequestLimits.listed
-        return await queuedMailHere(query, limit: limit)
+        let limit = parameters[.limit].flatMap { UInt16($0) }.map(Int.init) ?? RequestLimits.maximumPageSize
+        return await localQueuedMail(query, limit: limit)
     }
 
-    private func queuedMailHere(_ query: KeyMailQuery, limit: Int) async -> [String] {
+    private func localQueuedMail(_ query: KeyMailQuery, limit: Int) async -> [String] {
         var filter = QueueFilter()
         filter.user = query.user
         filter.from = query.senderDomain.map { "@" + $0 }
@@ -57,7 +57,8 @@ extension NodeServices {
         var rows: [FindAnswer.Mail] = []
         do throws(ServiceError) {
             if history != nil {
-                rows = try await HistoryService(self).mail(id: id.description, limit: RequestLimits.listed).mail
+                rows = try await HistoryService(self).findMail(id: id.description, limit: RequestLimits.maximumPageSize)
+                    .mail
             }
         } catch {
             if queued == nil { throw error }
@@ -67,21 +68,21 @@ extension NodeServices {
         else { return nil }
         if let queued { message.addSchedule(of: queued) }
         if let trace = await QueueService(self).trace(id).trace { message.addFeedback(of: trace) }
-        if !message.copiesBatches.isEmpty, history != nil { try await addCopies(to: &message, user: user) }
+        if !message.copyBatchIDs.isEmpty, history != nil { try await addRecipientsOfCopies(to: &message, user: user) }
         return message
     }
 
     /// Adds the recipients of the other copies that tracking split off. Searches by Message-ID, from this message's time onward.
-    private func addCopies(to message: inout SentMessage, user: String) async throws(ServiceError) {
+    private func addRecipientsOfCopies(to message: inout SentMessage, user: String) async throws(ServiceError) {
         var query = MailQuery()
         (query.messageID, query.user, query.since, query.limit) = (
-            message.messageID, user, message.id.time, RequestLimits.listed
+            message.messageID, user, message.id.time, RequestLimits.maximumPageSize
         )
         let parameters: Query<MailParameter> = [
             .messageId: message.messageID, .user: user, .since: query.since.rfc3339, .limit: "\(query.limit)",
         ]
         var seen = Set(message.recipients.map(\.address))
-        let rows = try await HistoryService(self).mail(query, parameters: parameters).mail.sorted { $0.id < $1.id }
+        let rows = try await HistoryService(self).findMail(query, parameters: parameters).mail.sorted { $0.id < $1.id }
             .filter { seen.insert($0.recipient).inserted }
         var copies = SentMessage(message.id, history: rows)?.recipients ?? []
         for index in copies.indices where message.scheduledFor != nil && copies[index].state == .waiting {
@@ -97,11 +98,11 @@ extension SentMessage {
         let recipients = rows.map { row in
             var recipient = Recipient(
                 address: row.recipient, state: State(rawValue: row.state) ?? .waiting,
-                changed: WallTime(rfc3339: row.changed),
+                changedAt: WallTime(rfc3339: row.changed),
                 reply: [row.code.map { "\($0)" }, row.reply].compactMap { $0 }.joined(separator: " "))
             // Default to the row's time. `addFeedback` sets the complaint's exact time if the trace still exists.
-            if row.complained { recipient.complained = recipient.changed }
-            recipient.confirmed = row.confirmed.flatMap { WallTime(rfc3339: $0) }
+            if row.complained { recipient.complainedAt = recipient.changedAt }
+            recipient.deliveryConfirmedAt = row.confirmed.flatMap { WallTime(rfc3339: $0) }
             (recipient.opens, recipient.clicks) = (row.opens, row.clicks)
             return recipient
         }
@@ -115,7 +116,7 @@ extension SentMessage {
             Recipient(
                 address: recipient.address,
                 state: recipient.state == "failed" ? .bounced : State(rawValue: recipient.state) ?? .waiting,
-                changed: nil, reply: recipient.lastReply)
+                changedAt: nil, reply: recipient.lastReply)
         }
         self.init(id: id, messageID: queued.messageId, sender: queued.sender, recipients: recipients)
     }
@@ -135,8 +136,8 @@ extension SentMessage {
         for event in trace.events {
             guard let address = event.recipient?.lowercased(), let index = indices[address] else { continue }
             // Without a history, only the trace shows a late bounce.
-            if event.mark == "failed", recipients[index].changed == nil { recipients[index].state = .bounced }
-            if event.mark == "complained" { recipients[index].complained = WallTime(rfc3339: event.time) }
+            if event.mark == "failed", recipients[index].changedAt == nil { recipients[index].state = .bounced }
+            if event.mark == "complained" { recipients[index].complainedAt = WallTime(rfc3339: event.time) }
         }
     }
 }

@@ -24,7 +24,7 @@ extension KeyAccount {
             return content
         }
         // While the store lags, report a temporary error: clients do not retry after "unknown template".
-        guard await services.catchUp() else {
+        guard await services.catchUpStore() else {
             throw RequestError(.notNow, "this node is still fetching templates from the others; try again")
         }
         return try await withTransientErrors { try await store.content(of: name, version: version, for: key.name) }

@@ -18,7 +18,7 @@ extension SendingBackend {
     package func replicate(_ entry: StoredResponse) async {
         guard let store = services.storage.requestStore else { return await sendToPeers(entry) }
         // Ignore a timeout: the mail is already accepted, and replication continues in the background.
-        _ = await store.confirm(within: PeerTimeout.listing)
+        _ = await store.waitForMajority(within: PeerTimeout.listing)
     }
 
     package func findEntry(_ name: String) async -> StoredResponse? {

@@ -31,8 +31,10 @@ package struct SendingBackend: SendingCluster {
         let recipients = message.recipients.map { recipient in
             var one = DeliveryStatus.Recipient(
                 address: recipient.address, state: recipient.state == .scheduled ? "waiting" : recipient.state.rawValue,
-                changed: recipient.changed?.rfc3339, reply: recipient.reply)
-            (one.confirmed, one.opens, one.clicks) = (recipient.confirmed?.rfc3339, recipient.opens, recipient.clicks)
+                changed: recipient.changedAt?.rfc3339, reply: recipient.reply)
+            (one.confirmed, one.opens, one.clicks) = (
+                recipient.deliveryConfirmedAt?.rfc3339, recipient.opens, recipient.clicks
+            )
             return one
         }
         var status = DeliveryStatus(

@@ -38,7 +38,7 @@ package struct AdminAPI: HTTPService {
         // Reject before reading the body only over TCP. A Unix socket client that is still sending often misses the response.
         guard case .remote = scope, head.path.hasPrefix(bytes: Endpoints.prefix) else { return nil }
         do throws(BadRequest) {
-            _ = try AdminAPI.routes.route(for: head.withoutEnsure, from: authenticate(head))
+            _ = try AdminAPI.routes.route(for: head.withoutEnsurePrefix, from: authenticate(head))
             return nil
         } catch {
             return error.response
@@ -55,7 +55,7 @@ package struct AdminAPI: HTTPService {
     }
 
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
-        if let response = await HealthAPI(features).response(to: request) ?? Dashboard.answer(request.path) {
+        if let response = await HealthAPI(features).response(to: request) ?? Dashboard.fileResponse(request.path) {
             return response
         }
         guard request.path.hasPrefix(bytes: Endpoints.prefix) else {
@@ -64,7 +64,7 @@ package struct AdminAPI: HTTPService {
         do throws(BadRequest) {
             let principal = try authenticate(request)
             let path = request.path
-            var request = request.withoutEnsure
+            var request = request.withoutEnsurePrefix
             if case .remote = scope, case .user(let name, _) = principal { request.user = name }
             // Catch up first: changes are checked against this node's cluster records, for example whether a key exists.
             let isCurrent = request.method == "POST" && !isPeer ? await services.records.catchUpRecords() : true
@@ -81,7 +81,7 @@ package struct AdminAPI: HTTPService {
             } else {
                 let route = try AdminAPI.routes.route(for: request, from: principal).route
                 let isRemoval = ["/remove", "/lift", "/forget"].contains(where: route.endpoint.path.hasSuffix)
-                response = await services.ensure(isRemoval: isRemoval, isCurrent: isCurrent, respond)
+                response = await services.respondIdempotently(isRemoval: isRemoval, isCurrent: isCurrent, respond)
             }
             guard isCurrent || response.status != 404 else {
                 return .error(503, "not found on this node, which has not caught up with a majority: try again")
@@ -120,10 +120,10 @@ package struct AdminAPI: HTTPService {
 }
 
 extension HTTPRequest {
-    /// The request with `Ensure.prefix`, which marks an idempotent POST, replaced by the API's usual path prefix.
-    fileprivate var withoutEnsure: HTTPRequest {
+    /// The request with `EnsureMode.prefix`, which marks an idempotent POST, replaced by the API's usual path prefix.
+    fileprivate var withoutEnsurePrefix: HTTPRequest {
         var plain = self
-        if method == "POST", let rest = path.removing(prefix: Ensure.prefix) {
+        if method == "POST", let rest = path.removing(prefix: EnsureMode.prefix) {
             plain.path = Endpoints.prefix + rest
         }
         return plain
@@ -137,7 +137,7 @@ extension AdminAPI: CampaignAPI {
 
     func isLocal(_ request: RoutedRequest) -> Bool { isPeer || request.isLocal }
 
-    func reach(_ request: RoutedRequest) -> Reach { isLocal(request) ? .local : .cluster }
+    func reach(_ request: RoutedRequest) -> QueryScope { isLocal(request) ? .local : .cluster }
 
     func caller(_ request: RoutedRequest) -> Caller {
         switch scope {
@@ -168,9 +168,9 @@ extension AdminAPI: CampaignAPI {
         await services.audit(change, by: caller(request))
     }
 
-    func confirm(_ outcome: RecordOutcome, as change: AuditedChange, _ request: RoutedRequest)
+    func auditAndRequireMajority(_ outcome: RecordOutcome, as change: AuditedChange, _ request: RoutedRequest)
         async throws(ServiceError)
     {
-        try await services.confirm(outcome, as: change, by: caller(request))
+        try await services.auditAndRequireMajority(outcome, as: change, by: caller(request))
     }
 }

@@ -16,9 +16,9 @@ internal import QueueControl
 extension AdminAPI {
     private typealias Routes = [HTTPRoute<AdminAPI>]
 
-    static let routes = RouteTable(Array(groups.joined()))
+    static let routes = RouteTable(Array(routeGroups.joined()))
 
-    private static let groups: [Routes] = [
+    private static let routeGroups: [Routes] = [
         cluster, upstreams, queue, history, policy, credentials, templates, campaignRoutes, events, alerts, backup,
         quarantine, replication,
     ]
@@ -32,14 +32,14 @@ extension AdminAPI {
         .bind(Endpoints.journals) { await JournalsAnswer($0.status($1)) },
         .bind(Endpoints.clusterEvents) { try await $0.events($1, $2) },
         .bind(Endpoints.examination) { await $0.examination($1) },
-        .bind(Endpoints.sending) { try await $0.sending($1, $2) },
+        .bind(Endpoints.sendingSetup) { try await $0.sendingSetup($1, $2) },
         .bind(Endpoints.listeners) { await $0.listeners($1) },
         .bind(Endpoints.salvagePlan) { await $0.salvagePlan($1) },
-        .bind(Endpoints.drainCheck) { try await $0.drainCheck($1.parameter, $1) },
-        .bind(Endpoints.drainNode) { try await $0.drain($1.parameter, $1, $2) },
-        .bind(Endpoints.resumeNode) { try await $0.resume($1.parameter, $1) },
-        .bind(Endpoints.removeNode) { try await $0.remove($1.parameter, $1, $2) },
-        .bind(Endpoints.forgetNode) { try await $0.forget($1.parameter, $1, $2) },
+        .bind(Endpoints.drainCheck) { try await $0.drainCheck($1.pathParameter, $1) },
+        .bind(Endpoints.drainNode) { try await $0.drain($1.pathParameter, $1, $2) },
+        .bind(Endpoints.resumeNode) { try await $0.resume($1.pathParameter, $1) },
+        .bind(Endpoints.removeNode) { try await $0.remove($1.pathParameter, $1, $2) },
+        .bind(Endpoints.forgetNode) { try await $0.forget($1.pathParameter, $1, $2) },
         .bind(Endpoints.salvage) { try await $0.salvage($1, $2) },
         .bind(Endpoints.reload) { try await $0.reload($1) },
         .bind(Endpoints.reloadAll) { try await $0.changeConfiguration(.reload, $1, $2) },
@@ -50,28 +50,28 @@ extension AdminAPI {
 
     private static let upstreams: Routes = [
         .bind(Endpoints.upstreams) { await $0.upstreams($1) },
-        .bind(Endpoints.explainRoute) { api, _, query in try await api.explain(query) },
-        .bind(Endpoints.upstream) { try await $0.upstream($1.parameter, $1) },
-        .bind(Endpoints.trust) { try await $0.trust($1.parameter, $2) },
+        .bind(Endpoints.explainRoute) { api, _, query in try await api.explainRoute(query) },
+        .bind(Endpoints.upstream) { try await $0.upstream($1.pathParameter, $1) },
+        .bind(Endpoints.trust) { try await $0.trust($1.pathParameter, $2) },
         .bind(Endpoints.resetAllTrust) { try await $0.resetTrust(nil, $1) },
-        .bind(Endpoints.resetTrust) { try await $0.resetTrust($1.parameter, $1) },
-        .bind(Endpoints.enableUpstream) { try await $0.switchUpstream($1.parameter, isOn: true, $1) },
-        .bind(Endpoints.disableUpstream) { try await $0.switchUpstream($1.parameter, isOn: false, $1) },
+        .bind(Endpoints.resetTrust) { try await $0.resetTrust($1.pathParameter, $1) },
+        .bind(Endpoints.enableUpstream) { try await $0.switchUpstream($1.pathParameter, isOn: true, $1) },
+        .bind(Endpoints.disableUpstream) { try await $0.switchUpstream($1.pathParameter, isOn: false, $1) },
     ]
 
     private static let queue: Routes = [
-        .bind(Endpoints.queue) { try await $0.list($1, $2) },
+        .bind(Endpoints.queue) { try await $0.listQueue($1, $2) },
         .bind(Endpoints.queueSummary) {
             try await $0.queue($1).summary(.init(query: $2), by: $2[.by] ?? "to")
         },
-        .bind(Endpoints.message) { try await $0.queue($1).message($1.parameter) },
+        .bind(Endpoints.message) { try await $0.queue($1).message($1.pathParameter) },
         .bindRaw(Endpoints.messageContent) { api, request, _ in try await api.messageContent(request) },
         .bind(Endpoints.storedMessage) { try await $0.storedMessage($1) },
         .bind(Endpoints.announceExport) { try await $0.announceExport($1, $2) },
-        .bind(Endpoints.trace) { try await $0.trace($1.parameter, $1) },
-        .bind(Endpoints.dialogue) { try await $0.queue($1).dialogue($0.identify($1.parameter, $1).id) },
-        .bind(Endpoints.queueAction) { try await $0.act($1, $2) },
-        .bind(Endpoints.queueActionAlias) { try await $0.act($1, $2) },
+        .bind(Endpoints.trace) { try await $0.trace($1.pathParameter, $1) },
+        .bind(Endpoints.dialogue) { try await $0.queue($1).dialogue($0.resolveMessageID($1.pathParameter, $1).id) },
+        .bind(Endpoints.queueAction) { try await $0.performQueueAction($1, $2) },
+        .bind(Endpoints.queueActionAlias) { try await $0.performQueueAction($1, $2) },
         .bind(Endpoints.sendTestMessage) { try await $0.sendTestMessage($1, $2) },
         .bind(Endpoints.importMessage) { try await $0.importMessage($1, $2) },
     ]
@@ -87,12 +87,12 @@ extension AdminAPI {
         .bind(Endpoints.findMail) { try await $0.findMail($1, $2) },
         .bind(Endpoints.report) { try await $0.reportWithRefusals($1, $2) },
         .bind(Endpoints.historyExtent) {
-            try await $0.history($1).extentHere(since: $2.time(.since), until: $2.time(.until))
+            try await $0.history($1).localExtent(since: $2.time(.since), until: $2.time(.until))
         },
         .bind(Endpoints.audit) { try await $0.auditEntries($1, $2) },
         .bind(Endpoints.erase) { try await $0.erase($1, $2) },
         .bind(Endpoints.erasureProgress) {
-            try await $0.history($1).progress(ofErasure: $1.parameter, $0.features.replicator, $0.features.sweeper)
+            try await $0.history($1).progress(ofErasure: $1.pathParameter, $0.features.replicator, $0.features.sweeper)
         },
     ]
 
@@ -106,7 +106,7 @@ extension AdminAPI {
         .bind(Endpoints.bans) { api, _ in await api.bans() },
         .bind(Endpoints.liftBans) { try await $0.liftBans($1, $2) },
         .bind(Endpoints.suppressions) { try await $0.listSuppressions($1, $2) },
-        .bind(Endpoints.suppression) { try await $0.suppressions($1).find($1.parameter) },
+        .bind(Endpoints.suppression) { try await $0.suppressions($1).find($1.pathParameter) },
         .bind(Endpoints.addSuppressions) { try await $0.suppressions($1).add($2) },
         .bind(Endpoints.removeSuppressions) { try await $0.suppressions($1).remove($2) },
     ]
@@ -123,30 +123,30 @@ extension AdminAPI {
         .bind(Endpoints.domains) { await $0.credentials($1).domains(checkedBy: $0.features.domains) },
         .bind(Endpoints.checkDomain) { try await $0.checkDomain($1) },
         .bind(Endpoints.addDomain) { try await $0.credentials($1).addDomain($2) },
-        .bind(Endpoints.rotateDomain) { try await $0.credentials($1).rotateDomain($1.parameter, $2) },
-        .bind(Endpoints.activateDomain) { try await $0.credentials($1).activateDomain($1.parameter) },
-        .bind(Endpoints.removeDomain) { try await $0.credentials($1).removeDomain($1.parameter) },
+        .bind(Endpoints.rotateDomain) { try await $0.credentials($1).rotateDomain($1.pathParameter, $2) },
+        .bind(Endpoints.activateDomain) { try await $0.credentials($1).activateDomain($1.pathParameter) },
+        .bind(Endpoints.removeDomain) { try await $0.credentials($1).removeDomain($1.pathParameter) },
     ]
 
     private static let templates: Routes = [
         .bind(Endpoints.templates) { try await $0.templates($1).all() },
         .bind(Endpoints.template) {
-            try await $0.templates($1).find($1.parameter, version: $2[.version], key: $2[.key])
+            try await $0.templates($1).find($1.pathParameter, version: $2[.version], key: $2[.key])
         },
         .bind(Endpoints.addTemplate) { try await $0.templates($1).add($2) },
         .bind(Endpoints.previewTemplate) { try await $0.templates($1).preview($2) },
-        .bind(Endpoints.removeTemplate) { try await $0.templates($1).remove($1.parameter, key: $2.key) },
+        .bind(Endpoints.removeTemplate) { try await $0.templates($1).remove($1.pathParameter, key: $2.key) },
     ]
 
     private static let events: Routes = [
         .bind(Endpoints.webhooks) { try await $0.webhooks($1).all() },
         .bind(Endpoints.webhookRequests) {
-            try await $0.webhooks($1).recentRequests($1.parameter, reach: $0.reach($1))
+            try await $0.webhooks($1).recentRequests($1.pathParameter, reach: $0.reach($1))
         },
         .bind(Endpoints.addWebhook) { try await $0.webhooks($1).add($2) },
-        .bind(Endpoints.removeWebhook) { try await $0.webhooks($1).remove($1.parameter) },
-        .bind(Endpoints.testWebhook) { try await $0.webhooks($1).test($1.parameter, $2) },
-        .bind(Endpoints.replayWebhook) { try await $0.webhooks($1).replay($1.parameter, $2) },
+        .bind(Endpoints.removeWebhook) { try await $0.webhooks($1).remove($1.pathParameter) },
+        .bind(Endpoints.testWebhook) { try await $0.webhooks($1).test($1.pathParameter, $2) },
+        .bind(Endpoints.replayWebhook) { try await $0.webhooks($1).replay($1.pathParameter, $2) },
         .bind(Endpoints.unsubscribes) {
             try await $0.unsubscribes($1).page(
                 user: $2[.user], list: $2[.list], match: $2[.match] ?? "",
@@ -160,8 +160,8 @@ extension AdminAPI {
     private static let alerts: Routes = [
         .bind(Endpoints.alerts) { await $0.alerts($1).all() },
         .bind(Endpoints.addAlert) { try await $0.alerts($1).add($2) },
-        .bind(Endpoints.testAlert) { try await $0.alerts($1).test($1.parameter) },
-        .bind(Endpoints.removeAlert) { try await $0.alerts($1).remove($1.parameter) },
+        .bind(Endpoints.testAlert) { try await $0.alerts($1).test($1.pathParameter) },
+        .bind(Endpoints.removeAlert) { try await $0.alerts($1).remove($1.pathParameter) },
         .bind(Endpoints.alertLedgers) { api, _ in api.features.alerts.ledgers },
     ]
 
@@ -181,12 +181,14 @@ extension AdminAPI {
             return .text("")
         },
         .bind(Endpoints.configurationRevision) { api, _ in try await api.configurationFiles().revision },
-        .bind(Endpoints.configurationOffer) { api, _ in try await api.configurationFiles().offered },
+        .bind(Endpoints.configurationOffer) { api, _ in try await api.configurationFiles().offeredSnapshotsByDigest },
         .bind(Endpoints.configurationStep) { try await $0.performConfigurationStep($2) },
         .bind(Endpoints.storeAudit) { try await $0.storeAudit($2, []) },
         .bindRaw(Endpoints.auditedMessages) { api, _, query in try await api.auditedMessages(query) },
         .bind(Endpoints.storeAuditedMessages) { try await $0.storeAudit([], [$2]) },
-        .bind(Endpoints.historyOverview) { api, _ in try await api.services.requireHistory().overview().fromHistory() },
+        .bind(Endpoints.historyOverview) { api, _ in
+            try await api.services.requireHistory().overview().unwrapHistoryRead()
+        },
         .bind(Endpoints.committedOffsets) { api, _ in await api.services.journals.committedOffsets(ownedOnly: false) },
         .bind(Endpoints.historyErasures) { api, _, query in try await api.services.exportErasures(query) },
         .bind(Endpoints.historySegments) { api, _, query in try await api.services.exportSegments(query) },
@@ -196,14 +198,14 @@ extension AdminAPI {
             await api.services.journals.compactOwnedJournals()
             return .text("")
         },
-        .bind(Endpoints.storedResponses) { api, _, query in try await api.features.sending.listRequests(query) },
-        .bind(Endpoints.storedResponse) { try await $0.features.sending.findEntryHere($1.parameter) },
+        .bind(Endpoints.storedResponses) { api, _, query in try await api.features.sending.listStoredResponses(query) },
+        .bind(Endpoints.storedResponse) { try await $0.features.sending.findLocalEntry($1.pathParameter) },
         .bindRaw(Endpoints.storeResponses) { api, _, entries in
-            await api.features.sending.storeRequests(entries)
+            await api.features.sending.storeResponses(entries)
             return .text("")
         },
         .bind(Endpoints.feedSlice) { api, _, query in try await api.services.feedSlice(query) },
-        .bind(Endpoints.keyMail) { api, _, query in await api.services.queuedMailHere(query) },
+        .bind(Endpoints.queuedMailOfKey) { api, _, query in await api.services.localQueuedMail(query) },
         .bindRaw(Endpoints.feedback) { try await $0.services.answerFeedback($2) },
     ]
 }

@@ -5,16 +5,16 @@ internal import Platform
 
 /// All admin listeners of one node: the Unix socket in its data directory and, if configured, the TCP and health listeners.
 package struct AdminServer: Sendable {
-    package let local: HTTPServer
+    package let unixSocketServer: HTTPServer
     /// The path of the Unix socket.
-    package let localPath: String
-    package let remote: ReloadableServer
-    package let health: ReloadableServer
+    package let unixSocketPath: String
+    package let tcpServer: ReloadableServer
+    package let healthServer: ReloadableServer
     private let users: AdminUsers
     private let backgroundTasks: [Task<Void, Never>]
 
     /// The connection limit per client address: a quarter of the server's total.
-    private static let connectionsOfAddress: UInt32 = 64
+    private static let maximumConnectionsPerAddress: UInt32 = 64
 
     /// Starts listening immediately. The caller must hold the lock on the data directory.
     package init(_ configuration: Configuration, features: Features) async throws(HTTPServerError) {
@@ -22,22 +22,22 @@ package struct AdminServer: Sendable {
         var stops: [() async -> Void] = []
         users = AdminUsers([])
         do throws(HTTPServerError) {
-            localPath = AdminServer.socketPath(configuration)
-            let unix = try HTTPListener.unix(localPath)
+            unixSocketPath = AdminServer.socketPath(configuration)
+            let unix = try HTTPListener.unix(unixSocketPath)
             var options = HTTPServer.Options()
             options.maximumBody = AdminServer.maximumLocalBody(configuration)
             let local = try HTTPServer(
                 unix, AdminAPI(features, scope: .local).withQuarantineFilter, options,
                 clients: HTTPClients(listener: "admin.sock"))
-            self.local = local
+            self.unixSocketServer = local
             stops.append { await local.stop() }
             users.replace(by: try AdminServer.users(configuration))
             let remote = try ReloadableServer(
                 "admin.listen", on: configuration.admin.listen, try AdminServer.options(configuration),
                 AdminAPI(features, scope: .remote(users: users)).withQuarantineFilter)
-            self.remote = remote
+            self.tcpServer = remote
             stops.append { await remote.stop() }
-            health = try ReloadableServer(
+            healthServer = try ReloadableServer(
                 "health.listen", on: configuration.health.listen, AdminServer.healthOptions,
                 QuarantineGuard(HealthAPI(features), features.services.state.quarantine, stage: "admin"))
         } catch {
@@ -49,7 +49,7 @@ package struct AdminServer: Sendable {
         }
     }
 
-    package var clients: [HTTPClients] { [local.clients, remote.clients, health.clients] }
+    package var clients: [HTTPClients] { [unixSocketServer.clients, tcpServer.clients, healthServer.clients] }
 
     /// Leaves room for the largest imported message, which arrives base64-encoded in one request.
     private static func maximumLocalBody(_ configuration: Configuration) -> Int {
@@ -65,7 +65,7 @@ package struct AdminServer: Sendable {
     private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
         var options = HTTPServer.Options()
         guard configuration.admin.listen != nil else { return options }
-        options.connectionsOfAddress = connectionsOfAddress
+        options.maximumConnectionsPerAddress = maximumConnectionsPerAddress
         (options.wantsHeaders, options.trustedProxies) = (true, configuration.trustedProxies)
         try options.readCertificate(configuration.admin.certificateFile, configuration.admin.privateKeyFile, "admin")
         return options
@@ -74,20 +74,20 @@ package struct AdminServer: Sendable {
     private static var healthOptions: HTTPServer.Options {
         var options = HTTPServer.Options()
         options.maximumBody = 0
-        options.connectionsOfAddress = connectionsOfAddress
+        options.maximumConnectionsPerAddress = maximumConnectionsPerAddress
         return options
     }
 
     /// Rereads the tokens and the certificate, and binds changed addresses.
     package func prepareReload(_ configuration: Configuration) async throws(HTTPServerError) -> PreparedChange {
         let new = try AdminServer.users(configuration)
-        let moved = try remote.prepare(configuration.admin.listen, try AdminServer.options(configuration))
+        let moved = try tcpServer.prepare(configuration.admin.listen, try AdminServer.options(configuration))
         do throws(HTTPServerError) {
-            let checked = try health.prepare(configuration.health.listen, AdminServer.healthOptions)
+            let checked = try healthServer.prepare(configuration.health.listen, AdminServer.healthOptions)
             return PreparedChange(
-                commit: { [users, local] in
+                commit: { [users, unixSocketServer] in
                     users.replace(by: new)
-                    local.limitBody(to: AdminServer.maximumLocalBody(configuration))
+                    unixSocketServer.limitBody(to: AdminServer.maximumLocalBody(configuration))
                     await moved.commit()
                     await checked.commit()
                 },
@@ -106,16 +106,16 @@ package struct AdminServer: Sendable {
         guard configuration.admin.listen != nil else { return [] }
         var users: [AdminUsers.User] = []
         if let file = configuration.admin.tokenFile {
-            users.append(.init(name: "admin", role: .administer, token: try secret(file, "admin.tokenFile")))
+            users.append(.init(name: "admin", role: .administer, token: try readToken(file, "admin.tokenFile")))
         }
         for user in configuration.admin.users {
-            let token = try secret(user.tokenFile, "admin.users: \(user.name)")
+            let token = try readToken(user.tokenFile, "admin.users: \(user.name)")
             users.append(.init(name: user.name, role: user.role, token: token))
         }
         return users
     }
 
-    private static func secret(_ file: String, _ name: String) throws(HTTPServerError) -> [UInt8] {
+    private static func readToken(_ file: String, _ name: String) throws(HTTPServerError) -> [UInt8] {
         if let text = try? SecretFile.readText(file) { return text }
         // Accept a token that is not text, so that the node still starts. It matches no request, and `load` warns about it.
         do throws(SecretFile.Refusal) { return try SecretFile.read(file) } catch {
@@ -126,8 +126,8 @@ package struct AdminServer: Sendable {
     /// Completes the requests in flight, then closes all sockets.
     package func stop() async {
         for task in backgroundTasks { task.cancel() }
-        await local.stop()
-        await remote.stop()
-        await health.stop()
+        await unixSocketServer.stop()
+        await tcpServer.stop()
+        await healthServer.stop()
     }
 }

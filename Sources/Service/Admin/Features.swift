@@ -45,7 +45,7 @@ package struct Features: Sendable {
     var backgroundWork: [@Sendable () async -> Void] {
         [
             replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, rescue.run,
-            migrate, SenderLog(services).run, sendAlerts, { await examination?.run() },
+            migrateLegacyDatabases, SenderLog(services).run, sendAlerts, { await examination?.run() },
             { await upstreamChecker?.run() },
         ]
     }
@@ -55,19 +55,21 @@ package struct Features: Sendable {
     }
 
     /// Synchronizes `audit.db` and `requests.db` with the peers until cluster version 3, and then migrates both to their stores.
-    private func migrate() async {
+    private func migrateLegacyDatabases() async {
         // Delay the first catch-up, because a starting node is still connecting to its peers.
         var nextCatchUp = Clock.instant() + .seconds(10)
         while services.storage.auditStore == nil || services.storage.requestStore == nil {
             guard (try? await Task.sleep(for: .milliseconds(200))) != nil else { return }
             guard Clock.instant() >= nextCatchUp else { continue }
             await AdminAPI(self, scope: .peer).catchUpAudit()
-            await sending.catchUpRequests()
+            await sending.fetchMissedResponses()
             nextCatchUp = Clock.instant() + .minutes(10)
         }
         repeat {
             // Errors can be ignored here: each database records its last failure, and `status` shows it.
-            let results = await [try? services.audit.legacy.move(), try? services.idempotencyLog.legacy.move()]
+            let results = await [
+                try? services.audit.legacy.migrateToStore(), try? services.idempotencyLog.legacy.migrateToStore(),
+            ]
             if results.allSatisfy({ $0 != nil }) { return }
         } while (try? await Task.sleep(for: .seconds(10))) != nil
     }
@@ -88,11 +90,11 @@ protocol NodeOperations: Sendable {
     /// Checks the machine's disk, limits, DNS and upstreams. Takes seconds.
     func examine() async -> [ExaminationAnswer.Line]
     /// The source addresses, upstreams and DKIM keys that the node uses for mail with this From domain.
-    func sending(of domain: String) async -> SendingAnswer.Node?
+    func sendingSetup(of domain: String) async -> SendingAnswer.Node?
     /// Where a message with these properties would be routed now, and why.
     func explain(_ subject: RouteSubject) async -> RouteExplanation
-    /// Describes the `rewrite` entry that applies to a message with these properties.
-    func rewrite(of subject: RouteSubject) async -> String?
+    /// Describes the `rewriteDescription` entry that applies to a message with these properties.
+    func rewriteDescription(of subject: RouteSubject) async -> String?
     /// The upstream's trust scores; nil if the upstream or the provider is unknown.
     func trust(of upstream: String, at provider: String?) async -> UpstreamTrust?
     /// Resets reputation on all nodes. Nil means all upstreams, or all providers.
@@ -111,7 +113,9 @@ extension Features {
             (services.history?.failure, "this node's message history is incomplete"),
         ]
         var status = await services.state.status()
-        if services.audit.legacy.isMoving || services.idempotencyLog.legacy.isMoving { status.isStoreCurrent = false }
+        if services.audit.legacy.isMigrating || services.idempotencyLog.legacy.isMigrating {
+            status.isStoreCurrent = false
+        }
         status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
         status.problems += alerts.problems + (examination?.problems(of: status.upstreams) ?? [])
         for case (let error?, let effect) in databases {

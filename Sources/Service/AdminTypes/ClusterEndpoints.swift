@@ -12,7 +12,7 @@ extension Endpoints {
     package static let clusterEvents = Endpoint<Query<EventsParameter>, EventsAnswer>
         .get("events", .read, "baton events")
     package static let examination = QueryEndpoint<ExaminationAnswer>.get("examination", .read, "baton doctor")
-    package static let sending = Endpoint<Query<SendingParameter>, SendingAnswer>
+    package static let sendingSetup = Endpoint<Query<SendingParameter>, SendingAnswer>
         .get("sending", .read, "each node's source addresses and DKIM keys, for `domain check`")
     package static let salvagePlan = QueryEndpoint<SalvageAnswer>.get("salvage", .read, "baton journal salvage")
     package static let drainCheck = QueryEndpoint<DrainCheckAnswer>
@@ -29,16 +29,16 @@ extension Endpoints {
         .post("nodes/{name}/forget", .administer, audit: "node forget")
     package static let salvage = Endpoint<SalvageRequest, DoneAnswer>
         .post("salvage", .administer, "baton journal salvage --accept-loss", audit: "journal salvage")
-        .checkingMembers([SalvageAnswer.Lost.CodingKeys.node, SalvageAnswer.Lost.CodingKeys.disk])
+        .acceptingNestedFields([SalvageAnswer.LostDisk.CodingKeys.node, SalvageAnswer.LostDisk.CodingKeys.disk])
     package static let reload = Endpoint<Attribution, ReloadAnswer>.post("reload", .administer, audit: "reload")
     package static let reloadAll = Endpoint<ConfigurationRequest, ConfigurationAnswer>
         .post("config/reload", .administer, "baton reload --all", audit: "reload", dryRun: .supported)
-        .accepting()
+        .acceptingFields()
     package static let applyConfiguration = Endpoint<ConfigurationRequest, ConfigurationAnswer>
         .post("config/apply", .administer, audit: "config apply", dryRun: .supported)
     package static let rollBackConfiguration = Endpoint<ConfigurationRequest, ConfigurationAnswer>
         .post("config/rollback", .administer, audit: "config rollback", dryRun: .supported)
-        .accepting(.reason)
+        .acceptingFields(.reason)
     package static let finalize = Endpoint<FinalizeRequest, DoneAnswer>
         .post("cluster/finalize", .administer, audit: "cluster finalize")
     package static let audit = Endpoint<Query<AuditParameter>, AuditAnswer>

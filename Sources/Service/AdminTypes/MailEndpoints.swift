@@ -18,7 +18,7 @@ extension Endpoints {
         .post("rules", .operate, "baton queue suspend", audit: "queue")
     package static let removeRule = Endpoint<RuleRequest, DoneAnswer>
         .post("rules/remove", .operate, audit: "queue resume")
-        .accepting(.mail, .value, .action, .provider)
+        .acceptingFields(.mail, .value, .action, .provider)
     package static let holdSender = Endpoint<SenderRequest, DoneAnswer>
         .post("reputation/hold", .operate, audit: "reputation hold")
     package static let releaseSender = Endpoint<SenderRequest, ReputationAnswer>

@@ -34,7 +34,7 @@ extension DrainCheckAnswer {
         let name = found.name
         let owned = status.journals.filter { $0.owner == name }
         let outlook = MembershipGuard(status).outlook(draining: name)
-        var reasons = outlook.obstacles
+        var reasons = outlook.disruptionReasons
         let drained = status.nodes.filter { $0.alive && $0.name != name && status.drainedNodes.contains($0.name) }
         if !reasons.isEmpty, let other = drained.first?.name {
             reasons.append(
@@ -49,9 +49,9 @@ extension DrainCheckAnswer {
                     + "with the disk of \(name); wait for the copy with: baton wait --for can-lose-one")
         }
         // A drained node keeps its copies, so other drains and lagging copies only make it unsafe to stop it.
-        let alone = Outlook(status, without: [name])
+        let alone = NodeLossForecast(status, without: [name])
         let isRisky =
-            !alone.stoppages.isEmpty || !copying.isEmpty
+            !alone.acceptanceStopReasons.isEmpty || !copying.isEmpty
             || alone.journalsWithoutMajority(countingLag: false).contains(where: \.holdsMail)
         self.init(
             node: name, state: found.state, safe: reasons.isEmpty, reasons: reasons, needsConfirmation: isRisky,

@@ -65,7 +65,7 @@ extension ExplainAnswer.Upstream {
     init(_ upstream: RouteExplanation.Upstream, at now: Instant) {
         let why = upstream.why
         self.init(
-            name: upstream.name, tier: why.tier, configured: why.configured, health: why.health,
+            name: upstream.name, tier: why.tier, configured: why.configuredWeight, health: why.health,
             reputation: why.reputation, headroom: why.headroom, cost: why.cost, weight: why.weight, share: why.share,
             obstacle: why.obstacle?.rawValue, nextProbeSeconds: why.nextProbe.map { max(0, ($0 - now).inSeconds) },
             siteLimits: upstream.siteLimits)

@@ -3,7 +3,7 @@ internal import Primitives
 
 /// `GET /api/v1/salvage`: the journals that have lost their majority, and the effect of giving up the lost copies.
 package struct SalvageAnswer: Codable, Hashable, Sendable {
-    package struct Lost: Codable, Hashable, Sendable {
+    package struct LostDisk: Codable, Hashable, Sendable {
         enum CodingKeys: CodingKey { case node, disk, heard }
 
         package var node: String
@@ -15,7 +15,7 @@ package struct SalvageAnswer: Codable, Hashable, Sendable {
     package var from: String
     package var journals: Int
     package var messages: Int
-    package var lost: [Lost]
+    package var lost: [LostDisk]
     /// Messages that may have been delivered, because this node's copies record no outcome for their last attempt.
     package var uncertain: [String]
     /// Nodes that did not answer and are not known to be lost.
@@ -31,7 +31,7 @@ extension SalvageAnswer {
     /// - Parameter stuck: The journals that have lost their majority.
     package init(_ status: StatusAnswer, stuck: [StatusAnswer.JournalAnswer], uncertain: [String]) {
         let copies = Set(stuck.flatMap { $0.copies.filter { !$0.alive || $0.lost }.map { [$0.node, $0.disk] } })
-        let lost = copies.map { Lost(node: $0[0], disk: $0[1], heard: status.lastHeard(of: $0[0])) }
+        let lost = copies.map { LostDisk(node: $0[0], disk: $0[1], heard: status.lastContactTime(of: $0[0])) }
             .sorted { ($0.node, $0.disk) < ($1.node, $1.disk) }
         self.init(
             from: status.from, journals: stuck.count, messages: stuck.reduce(0) { $0 + $1.unfinished }, lost: lost,
@@ -43,13 +43,13 @@ extension SalvageAnswer {
 
 /// `POST /api/v1/salvage`: the disks to give up, which must match those that `GET /api/v1/salvage` lists.
 package struct SalvageRequest: Codable, Hashable, Sendable {
-    package var lost: [SalvageAnswer.Lost]
-    package init(lost: [SalvageAnswer.Lost]) { self.lost = lost }
+    package var lost: [SalvageAnswer.LostDisk]
+    package init(lost: [SalvageAnswer.LostDisk]) { self.lost = lost }
 }
 
 extension StatusAnswer {
     /// The time of the last contact with a node that is down.
-    fileprivate func lastHeard(of node: String) -> String? {
+    fileprivate func lastContactTime(of node: String) -> String? {
         guard let found = nodes.first(where: { $0.name == node }), !found.alive, let silent = found.silentSeconds,
             let now = WallTime(rfc3339: time)
         else { return nil }

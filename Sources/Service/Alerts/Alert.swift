@@ -26,12 +26,12 @@ struct Alert: Codable, Hashable, Sendable {
 
 extension Alert {
     /// Problems of the whole cluster, whose list of nodes changes while they last.
-    private static let clusterWide: Set<Problem.Kind?> = [
+    private static let clusterWideKinds: Set<Problem.Kind?> = [
         .tooFewNodes, .noMajority, .noAnswer, .clock, .copyLacking, .singleCopy, .versionSkew, .configurationSkew,
     ]
 
     init(_ problem: ProblemAnswer, at now: WallTime) {
-        let nodes = Alert.clusterWide.contains(Problem.Kind(rawValue: problem.name)) ? [] : problem.nodes
+        let nodes = Alert.clusterWideKinds.contains(Problem.Kind(rawValue: problem.name)) ? [] : problem.nodes
         self.init(
             key: Key(
                 name: problem.name, subject: problem.subject ?? nodes.joined(separator: ", "),

@@ -34,7 +34,8 @@ struct AlertChannel: RecordValue, Equatable {
                 from: Address(parsed: Array(from.utf8)), to: to.map { Address(parsed: Array($0.utf8)) })
             return if case .refused(let reply) = answer { reply.description } else { nil }
         }
-        let body = format == .slack ? notice.slack : format == .alertmanager ? notice.alertmanager : notice.json
+        let body =
+            format == .slack ? notice.slackPayload : format == .alertmanager ? notice.alertmanagerPayload : notice.json
         let client = WebhookClient(endpoint)
         defer { client.stop() }
         return switch await client.post(WebhookRequest(body, for: endpoint, at: Clock.wall())) {

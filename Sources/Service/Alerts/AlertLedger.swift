@@ -7,7 +7,7 @@ package struct AlertLedger: Codable, Sendable {
         case failures, lastError
     }
 
-    private static let maximumOpen = 200
+    private static let maximumUnresolvedAlerts = 200
     private static let alertsPerNotice = 20
     private static let flappingWindow = Duration.minutes(30)
 
@@ -16,7 +16,7 @@ package struct AlertLedger: Codable, Sendable {
     var failures = 0
     var lastError: String?
 
-    var open: [Alert] { sent.values.filter { $0.ended == nil }.sorted { $0.key.text < $1.key.text } }
+    var unresolvedAlerts: [Alert] { sent.values.filter { $0.ended == nil }.sorted { $0.key.text < $1.key.text } }
 
     mutating func merge(_ other: AlertLedger) { record(Array(other.sent.values)) }
 
@@ -28,14 +28,16 @@ package struct AlertLedger: Codable, Sendable {
     mutating func unsentAlerts(_ sightings: ObservedProblems, onlyDegraded: Bool, at now: Now) -> [Alert] {
         let time = now.wall.milliseconds
         sent = sent.filter { $0.value.ended ?? time > time - AlertLedger.flappingWindow.milliseconds }
-        let open = open
+        let open = unresolvedAlerts
         var news: [Alert] = []
-        for var alert in sightings.due {
+        for var alert in sightings.dueAlerts {
             if let known = sent[alert.key], known.ended == nil {
                 // The alert was already sent, so only update its text and its list of nodes.
                 (alert.started, alert.version, alert.isFlapping) = (known.started, known.version, known.isFlapping)
                 sent[alert.key] = alert
-            } else if alert.key.severity == "degraded" || !onlyDegraded && open.count < AlertLedger.maximumOpen {
+            } else if alert.key.severity == "degraded"
+                || !onlyDegraded && open.count < AlertLedger.maximumUnresolvedAlerts
+            {
                 alert.isFlapping = sent[alert.key] != nil
                 news.append(alert)
             }

@@ -8,25 +8,25 @@ struct AlertNotice {
     var json: JSON {
         let items = alerts.map { alert in
             JSON.object(["status": .text(alert.status), "name": .text(alert.key.name), "nodes": .texts(alert.nodes)])
-                .merging(alert.labels).merging(alert.annotations).merging(alert.times)
+                .merging(alert.labels).merging(alert.annotations).merging(alert.timestampFields)
         }
         return .object(["cluster": .text(cluster), "node": .text(node), "alerts": .list(items)])
     }
 
     /// The body of `POST /api/v2/alerts`. The labels identify an alert, so they omit the node that sends it.
-    var alertmanager: JSON {
+    var alertmanagerPayload: JSON {
         .list(
             alerts.map { alert in
                 let labels = JSON.object([
                     "alertname": .text(alert.key.name), "service": .text("baton"), "cluster": .text(cluster),
                 ])
                 return JSON.object(["labels": labels.merging(alert.labels), "annotations": alert.annotations])
-                    .merging(alert.times)
+                    .merging(alert.timestampFields)
             })
     }
 
     /// The Slack message. Its text is escaped and in a code block, so that a quoted SMTP reply cannot mention users or add links.
-    var slack: JSON {
+    var slackPayload: JSON {
         let text = lines.map { $0.xmlEscaped.replacing(bytes: "`", with: "'") }.joined(separator: "\n")
         return .object(["text": .text("\(subject.xmlEscaped)\n```\n\(text)```")])
     }
@@ -57,7 +57,7 @@ extension Alert {
         ])
     }
 
-    fileprivate var times: JSON {
+    fileprivate var timestampFields: JSON {
         .object([
             "startsAt": .text(WallTime(milliseconds: started).rfc3339),
             "endsAt": ended.map { .text(WallTime(milliseconds: $0).rfc3339) } ?? .absent,

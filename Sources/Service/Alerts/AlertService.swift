@@ -32,7 +32,7 @@ package struct AlertService: Service {
     package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
 
     package func all() async -> AlertsAnswer {
-        let channels = await services.stored(AlertChannel.self).sorted { $0.recordName < $1.recordName }
+        let channels = await services.recordValues(AlertChannel.self).sorted { $0.recordName < $1.recordName }
         return AlertsAnswer(
             channels: channels.map {
                 .init(
@@ -43,7 +43,7 @@ package struct AlertService: Service {
     }
 
     package func add(_ request: AlertRequest) async throws(ServiceError) -> AddedAlertAnswer {
-        let (status, all) = await (services.state.status(), services.stored(AlertChannel.self))
+        let (status, all) = await (services.state.status(), services.recordValues(AlertChannel.self))
         var channel = try AlertService.channel(request, by: caller.name, at: status.time)
         let name = channel.recordName
         // An older node could be selected to send alerts (`AlertWatch`), but would never send any.
@@ -52,7 +52,7 @@ package struct AlertService: Service {
         }
         let old = all.first { $0.recordName == name }
         if var old {
-            guard Ensure.isRequested else {
+            guard EnsureMode.isRequested else {
                 throw ServiceError(
                     "an alert channel named \(name) already exists; to change it, add --ensure", .conflict)
             }
@@ -66,7 +66,8 @@ package struct AlertService: Service {
         }
         // A changed channel gets a new id, so that the unresolved alerts are sent to its new target.
         let writes = [channel.write] + (old.map { [OpenAlerts(recordName: $0.endpoint.id).removal] } ?? [])
-        try await confirm(services.records.write(writes, by: caller.name), as: .init("\(name): \(channel.target)"))
+        try await auditAndRequireMajority(
+            services.records.write(writes, by: caller.name), as: .init("\(name): \(channel.target)"))
         let caveat = "mail needs a majority, disk space and a working upstream, so add a channel with --url too; "
         return AddedAlertAnswer(
             text:
@@ -77,7 +78,7 @@ package struct AlertService: Service {
     package func remove(_ name: String) async throws(ServiceError) -> DoneAnswer {
         let channel = try await channel(named: name)
         let writes = [channel.removal, OpenAlerts(recordName: channel.endpoint.id).removal]
-        try await confirm(services.records.write(writes, by: caller.name), as: .init(name))
+        try await auditAndRequireMajority(services.records.write(writes, by: caller.name), as: .init(name))
         return DoneAnswer(text: "the alert channel \(name) is removed")
     }
 
@@ -95,7 +96,8 @@ package struct AlertService: Service {
     }
 
     private func channel(named name: String) async throws(ServiceError) -> AlertChannel {
-        guard let channel = await services.stored(AlertChannel.self).first(where: { $0.recordName == name }) else {
+        guard let channel = await services.recordValues(AlertChannel.self).first(where: { $0.recordName == name })
+        else {
             throw ServiceError("no alert channel is named \(name); see baton alert list", .notFound)
         }
         return channel

@@ -19,10 +19,10 @@ package final class AlertWatch: Sendable {
         var isSending = false
         /// Whether sending to this channel has failed repeatedly on every watching node.
         var isFailing = false
-        var attempted: Instant?
+        var lastAttemptAt: Instant?
     }
 
-    private static let watchers = 3
+    private static let watcherCount = 3
     /// The interval between heartbeats, and between resends to Alertmanager, which resolves alerts that are not repeated.
     private static let repeatInterval = Duration.seconds(30)
 
@@ -40,7 +40,7 @@ package final class AlertWatch: Sendable {
         states.withLock { Array($0.values) }.filter(\.isFailing).map {
             Problem(
                 .alertFailing, severity: .warning, subject: $0.name, summary: "alerts cannot be sent to \($0.name)",
-                says: $0.ledger.lastError, effect: "this channel does not hear of problems",
+                remoteReply: $0.ledger.lastError, effect: "this channel does not hear of problems",
                 automaticAction: "keeps trying, also from other nodes",
                 remedy: "check the receiver, then: baton alert test \($0.name.shellQuoted)")
         }
@@ -50,12 +50,12 @@ package final class AlertWatch: Sendable {
     package func run(status: @Sendable () async -> StatusAnswer) async {
         var sightings = ObservedProblems(at: Clock.instant())
         while await !sleeper.sleep(seconds: 2), !Task.isCancelled {
-            let channels = await services.stored(AlertChannel.self)
+            let channels = await services.recordValues(AlertChannel.self)
             let (me, others) = (
                 services.process.configuration.node.name, channels.isEmpty ? [] : await services.otherNodes()
             )
             let live = others.filter(\.status.isAlive)
-            guard !channels.isEmpty, live.count(where: { $0.name < me }) < AlertWatch.watchers else {
+            guard !channels.isEmpty, live.count(where: { $0.name < me }) < AlertWatch.watcherCount else {
                 states.withLock { $0 = [:] }
                 sightings = ObservedProblems(at: Clock.instant())
                 continue
@@ -73,18 +73,18 @@ package final class AlertWatch: Sendable {
                 announced.map { Alert($0, at: Clock.wall()) }, folded: folded.map { Alert($0, at: Clock.wall()).key },
                 planned: planned, silent: status.silent,
                 at: Clock.instant())
-            let answers = await services.gather(
-                Endpoints.alertLedgers, from: Array(live.prefix(AlertWatch.watchers)), timeout: PeerTimeout.listing)
+            let answers = await services.gatherFromPeers(
+                Endpoints.alertLedgers, from: Array(live.prefix(AlertWatch.watcherCount)), timeout: PeerTimeout.listing)
             let peers = answers.responses
             states.withLock { $0 = $0.filter { id, _ in channels.contains { $0.endpoint.id == id } } }
             for channel in channels {
                 let ledgers = peers.compactMap { peer in peer.answer[channel.endpoint.id].map { (peer.node, $0) } }
-                await review(channel, sightings, me: me, peers: ledgers)
+                await sendDueAlerts(channel, sightings, me: me, peers: ledgers)
             }
         }
     }
 
-    private func review(
+    private func sendDueAlerts(
         _ channel: AlertChannel, _ sightings: ObservedProblems, me: String, peers: [(String, AlertLedger)]
     )
         async
@@ -95,7 +95,8 @@ package final class AlertWatch: Sendable {
             var state = ChannelState(name: channel.recordName)
             if peers.isEmpty {
                 state.ledger.record(
-                    await services.stored(OpenAlerts.self).first { $0.recordName == id }?.alerts(at: now.wall) ?? [])
+                    await services.recordValues(OpenAlerts.self).first { $0.recordName == id }?.alerts(at: now.wall)
+                        ?? [])
             }
             return states.withLock { $0[id] = state }
         }
@@ -110,17 +111,17 @@ package final class AlertWatch: Sendable {
                 channel.format == .heartbeat
                 ? [] : state.ledger.unsentAlerts(sightings, onlyDegraded: channel.onlyDegraded, at: now)
             let pause = news.isEmpty && failures == 0 ? AlertWatch.repeatInterval : .seconds(min(30, 2 * failures))
-            guard isSender, !state.isSending, state.attempted.map({ now.instant - $0 >= pause }) ?? true else {
+            guard isSender, !state.isSending, state.lastAttemptAt.map({ now.instant - $0 >= pause }) ?? true else {
                 return nil
             }
             if channel.format == .alertmanager {
-                news += state.ledger.open.filter { !news.map(\.key).contains($0.key) }
+                news += state.ledger.unresolvedAlerts.filter { !news.map(\.key).contains($0.key) }
             }
             guard !news.isEmpty || channel.format == .heartbeat else {
                 state.ledger.failures = 0
                 return nil
             }
-            (state.isSending, state.attempted) = (true, now.instant)
+            (state.isSending, state.lastAttemptAt) = (true, now.instant)
             return news
         }
         // Send in a separate task, so that a receiver that hangs does not delay other channels.
@@ -132,11 +133,11 @@ package final class AlertWatch: Sendable {
         let changed: [Alert.Key]? = states.withLock { states in
             guard var state = states[id] else { return nil }
             defer { states[id] = state }
-            let before = state.ledger.open.map(\.key)
+            let before = state.ledger.unresolvedAlerts.map(\.key)
             if error == nil { state.ledger.record(alerts) }
             (state.isSending, state.ledger.lastError) = (false, error)
             state.ledger.failures = error == nil ? 0 : state.ledger.failures + 1
-            let after = state.ledger.open.map(\.key)
+            let after = state.ledger.unresolvedAlerts.map(\.key)
             return after == before ? nil : after
         }
         guard var open = changed.map({ OpenAlerts(recordName: id, keys: $0) }) else { return }

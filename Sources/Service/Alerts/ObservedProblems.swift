@@ -7,16 +7,16 @@ struct ObservedProblems: Sendable {
     private static let maintenanceProblems: Set<Problem.Kind?> = [
         .noneMayFail, .noAnswer, .partition, .storeBehind, .versionSkew, .configurationSkew,
     ]
-    private static let beginDelay = Duration.seconds(8)
-    private static let endDelay = Duration.seconds(10)
-    private static let flappingEndDelay = Duration.minutes(10)
+    private static let firingDelay = Duration.seconds(8)
+    private static let resolveDelay = Duration.seconds(10)
+    private static let flappingResolveDelay = Duration.minutes(10)
 
-    private var seen: [Alert.Key: (first: Instant, last: Instant)] = [:]
+    private var observationTimes: [Alert.Key: (first: Instant, last: Instant)] = [:]
     private var maintenanceEnd: Instant
-    private var silent: Set<String> = []
+    private var unresponsiveNodes: Set<String> = []
     private let start: Instant
     /// The present problems that have lasted long enough to be sent.
-    private(set) var due: [Alert] = []
+    private(set) var dueAlerts: [Alert] = []
 
     init(at now: Instant) { (start, maintenanceEnd) = (now, now) }
 
@@ -27,25 +27,27 @@ struct ObservedProblems: Sendable {
     mutating func observe(
         _ alerts: [Alert], folded: [Alert.Key] = [], planned: [String: Duration], silent: [String], at now: Instant
     ) {
-        seen = seen.filter { now - $0.value.last < ObservedProblems.flappingEndDelay }
+        observationTimes = observationTimes.filter { now - $0.value.last < ObservedProblems.flappingResolveDelay }
         if !planned.isEmpty { maintenanceEnd = now + .minutes(5) }
-        (due, self.silent) = ([], Set(silent))
-        for alert in alerts where seen[alert.key]?.last != now {
+        (dueAlerts, self.unresponsiveNodes) = ([], Set(silent))
+        for alert in alerts where observationTimes[alert.key]?.last != now {
             let first =
-                seen[alert.key].flatMap { now - $0.last < ObservedProblems.endDelay * 3 ? $0.first : nil } ?? now
-            seen[alert.key] = (first, now)
+                observationTimes[alert.key].flatMap {
+                    now - $0.last < ObservedProblems.resolveDelay * 3 ? $0.first : nil
+                } ?? now
+            observationTimes[alert.key] = (first, now)
             let kind = Problem.Kind(rawValue: alert.key.name)
             var delay = kind == .nodeDown ? planned[alert.key.subject] : nil
             if now < maintenanceEnd, ObservedProblems.maintenanceProblems.contains(kind) { delay = .minutes(15) }
-            if kind != .nodeDrained, now - first >= delay ?? ObservedProblems.beginDelay { due.append(alert) }
+            if kind != .nodeDrained, now - first >= delay ?? ObservedProblems.firingDelay { dueAlerts.append(alert) }
         }
-        for key in folded where seen[key]?.last != now { seen[key] = (now, now) }
+        for key in folded where observationTimes[key]?.last != now { observationTimes[key] = (now, now) }
     }
 
     func hasEnded(_ alert: Alert, at now: Instant) -> Bool {
         // A problem is not resolved just because the nodes that reported it no longer respond.
-        if !alert.nodes.isEmpty, silent.isSuperset(of: alert.nodes) { return false }
-        return now - (seen[alert.key]?.last ?? start)
-            >= (alert.isFlapping ? ObservedProblems.flappingEndDelay : ObservedProblems.endDelay)
+        if !alert.nodes.isEmpty, unresponsiveNodes.isSuperset(of: alert.nodes) { return false }
+        return now - (observationTimes[alert.key]?.last ?? start)
+            >= (alert.isFlapping ? ObservedProblems.flappingResolveDelay : ObservedProblems.resolveDelay)
     }
 }

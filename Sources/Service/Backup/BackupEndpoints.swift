@@ -15,12 +15,12 @@ extension Endpoints {
             unlisted: [.after, .through, .ids, .day, .journals])
     package static let beginRestore = Endpoint<RestoreRequest, RestoreStart>
         .post("restore", .administer, "the start of `restore`", audit: "restore", dryRun: .supported)
-        .checkingMembers([])
+        .acceptingNestedFields([])
     package static let restorePart = Endpoint<RestorePartRequest, RestorePartAnswer>
         .post("restore/parts", .administer, "one part of a backup file; not audited", audit: "restore")
     package static let finishRestore = Endpoint<RestoreRequest, DoneAnswer>
         .post("restore/finish", .administer, "the end of `restore`", audit: "restore")
-        .checkingMembers([])
+        .acceptingNestedFields([])
 }
 
 extension BackupRequest: EndpointRequest {

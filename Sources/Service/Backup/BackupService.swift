@@ -18,14 +18,14 @@ package struct BackupService: Service {
 
     package func beginBackup(_ asked: BackupRequest) async throws(ServiceError) -> BackupStart {
         let now = await services.state.time()
-        let survey = try await BackupSurvey(services)
-        guard survey.gaps.isEmpty || asked.allowIncomplete == true else {
-            throw ServiceError(BackupManifest.refusal(of: survey.gaps), .unavailable)
+        let survey = try await BackupPreflight(services)
+        guard survey.incompletenessReasons.isEmpty || asked.allowIncomplete == true else {
+            throw ServiceError(BackupManifest.incompleteBackupMessage(of: survey.incompletenessReasons), .unavailable)
         }
         let id = ULID(high: UInt64(max(0, now.milliseconds)) << 16, low: randomBits())
         var manifest = BackupManifest(
             id: id.description, cluster: await services.state.facts().cluster, created: now.rfc3339,
-            nodes: survey.overviews.keys.sorted(), gaps: survey.gaps)
+            nodes: survey.overviews.keys.sorted(), gaps: survey.incompletenessReasons)
         manifest.contents.suppressions = survey.overviews.values.compactMap(\.store?.suppressions).max() ?? 0
         await audit(.init(manifest.id + (asked.queue == true ? ", with the queue" : "")))
         return BackupStart(manifest: manifest, queueEnd: survey.overviews.values.map(\.nextMessageId).max() ?? "")
@@ -41,7 +41,7 @@ package struct BackupService: Service {
         var query = query
         query[.node] = nil
         let forwarded = Endpoints.backupPart[part].query(query).request()
-        guard let response = await services.ask(node, forwarded, timeout: PeerTimeout.command) else {
+        guard let response = await services.askPeer(node, forwarded, timeout: PeerTimeout.command) else {
             throw ServiceError("\(node) did not respond; see baton status", .unavailable)
         }
         return response
@@ -49,7 +49,7 @@ package struct BackupService: Service {
 }
 
 extension BackupManifest {
-    package static func refusal(of gaps: [String]) -> String {
+    package static func incompleteBackupMessage(of gaps: [String]) -> String {
         "the backup could be incomplete: \(gaps.joined(separator: "; ")). See baton status, or add --allow-incomplete"
     }
 }
@@ -71,7 +71,7 @@ extension NodeServices {
     private static let messagesPerPage = 100
     private static let auditedListsPerPage = 20
     /// The most bytes of message content in one page. A larger message gets a page of its own.
-    private static let contentPerPage: UInt64 = 1 << 20
+    private static let contentBytesPerPage: UInt64 = 1 << 20
 
     fileprivate func backupPage(_ part: String, _ query: Query<BackupParameter>) async throws -> HTTPResponse {
         let after = query[.after] ?? ""
@@ -84,7 +84,7 @@ extension NodeServices {
             PageReader(BackupSources.queue) { try await queuePage(after: after, through: query[.through] ?? "") },
             PageReader(BackupSources.messages) { try await messagePage(query[.ids] ?? "") },
             PageReader(BackupSources.auditedMessages) { try await auditedMessagesPage(after: after) },
-            PageReader(BackupSources.committed) { await journals.committedOffsets(ownedOnly: false) },
+            PageReader(BackupSources.committedOffsets) { await journals.committedOffsets(ownedOnly: false) },
             PageReader(BackupSources.erasures) { try await erasurePage(after: after) },
             PageReader(BackupSources.segments) { try await exportSegments(historyQuery) },
             PageReader(BackupSources.totals) { try await exportTotals(historyQuery) },
@@ -98,7 +98,7 @@ extension NodeServices {
 
     private func currentHistoryDays() async throws(ServiceError) -> BackupHistoryDays {
         // An empty write brings the history up to date, because the history thread reads all committed frames before any write.
-        try await history?.add([]).fromHistory()
+        try await history?.add([]).unwrapHistoryRead()
         return try await historyDays()
     }
 
@@ -106,27 +106,27 @@ extension NodeServices {
         guard after.isEmpty || after.split(bytes: "_").compactMap({ Int64($0) }).count == 2 else {
             throw ServiceError("after: expected next from an earlier response, got \(after)")
         }
-        let page = try await backup.store()?.page(after: after).fromStore()
+        let page = try await backup.store()?.page(after: after).unwrapStoreResult()
         return BackupStorePage(entries: Data(page?.entries ?? []), next: page?.next)
     }
 
     private func auditedMessagesPage(after: String) async throws(ServiceError) -> [AuditedMessages] {
         // `from` is inclusive, so append "0" to skip the key `after` and no other.
-        try await audit.lists(from: after + "0", limit: NodeServices.auditedListsPerPage).fromAudit()
+        try await audit.lists(from: after + "0", limit: NodeServices.auditedListsPerPage).unwrapAuditRead()
     }
 
     private func erasurePage(after: String) async throws(ServiceError) -> [Erasures.Entry] {
         // Use `storage.historyFiles` instead of `history`, because erasures are kept even while the history is off.
-        let entries = try await storage.historyFiles?.export { files throws(DatabaseError) in
+        let entries = try await storage.historyFiles?.runOnExportThread { files throws(DatabaseError) in
             try files.erasures.load()
             return files.erasures.entries(after: after, limit: NodeServices.recordsPerPage)
-        }.fromHistory()
+        }.unwrapHistoryRead()
         return entries ?? []
     }
 
     private func recordPage(after: String) async throws(ServiceError) -> [BackupRecord] {
         var records: [ClusterRecord] = []
-        for kind in BackupRecord.kinds {
+        for kind in BackupRecord.backedUpKinds {
             records += await backup.records(ofKind: kind).filter {
                 after.utf8.lexicographicallyPrecedes($0.key.utf8)
             }
@@ -148,7 +148,7 @@ extension NodeServices {
         let me = await state.facts().name
         let held = before.filter { $0.unfinished > 0 && $0.copies.contains { $0.replica.node == me } }
         let listed = messages.filter {
-            $0.id.ulid > first && owned.contains($0.journal) && !$0.pendingRecipients.isEmpty
+            $0.id.ulid > first && owned.contains($0.journal) && !$0.pendingRecipientIndices.isEmpty
         }
         return BackupQueuePage(
             ids: listed.map(\.id.description),
@@ -160,14 +160,14 @@ extension NodeServices {
         let ids = try list.split(bytes: ",").prefix(NodeServices.messagesPerPage).map { text throws(ServiceError) in
             MessageID(try Parse.id(text, "ids"))
         }
-        let found = await backup.queued(ids)
+        let found = await backup.queuedMessages(ids)
         return await withTaskGroup(of: BackupMessage?.self) { group in
             var page = BackupMessagePage()
             var size: UInt64 = 0
             for one in found {
-                if let (message, options) = one, !message.pendingRecipients.isEmpty {
+                if let (message, options) = one, !message.pendingRecipientIndices.isEmpty {
                     size += message.size.bytes + message.recipients.reduce(0) { $0 + UInt64($1.address.utf8.count) }
-                    if size > NodeServices.contentPerPage, page.covered > 0 { break }
+                    if size > NodeServices.contentBytesPerPage, page.covered > 0 { break }
                     group.addTask {
                         guard let content = await queue.content(of: message),
                             let fields = await backup.storedFields(of: message)

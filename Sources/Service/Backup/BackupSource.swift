@@ -9,14 +9,14 @@ package struct BackupSource<Page: Codable & Sendable>: Sendable {
 }
 
 package enum BackupSources {
-    static let overview = BackupSource<BackupSurvey.Overview>(name: "overview")
+    static let overview = BackupSource<BackupPreflight.Overview>(name: "overview")
     package static let days = BackupSource<BackupHistoryDays>(name: "days")
     package static let records = BackupSource<[BackupRecord]>(name: "records")
     package static let store = BackupSource<BackupStorePage>(name: "store")
     package static let queue = BackupSource<BackupQueuePage>(name: "queue")
     package static let messages = BackupSource<BackupMessagePage>(name: "messages")
     package static let auditedMessages = BackupSource<[AuditedMessages]>(name: "audited-messages")
-    static let committed = BackupSource<[String: UInt64]>(name: "committed")
+    static let committedOffsets = BackupSource<[String: UInt64]>(name: "committed")
     package static let erasures = BackupSource<[Erasures.Entry]>(name: "erasures")
     package static let segments = BackupSource<[String: MailHistory.Position]>(name: "segments")
     package static let totals = BackupSource<[SegmentTotals]>(name: "totals")

@@ -42,7 +42,7 @@ package enum BackupPartKind: String, Codable, Sendable, CaseIterable {
 
 package struct BackupRecord: Codable, Hashable, Sendable {
     /// The record kinds that are backed up. The others describe nodes, disks or a temporary outage of this cluster only.
-    static let kinds = [
+    static let backedUpKinds = [
         "ban", "count", "crash", "dkim", "dkim-active", "key", "rule", "spent", "suppression", "upstream", "user",
         "warmup", "webhook", "alert", "volume",
     ]
@@ -91,7 +91,7 @@ package struct BackupMessage: Codable, Hashable, Sendable {
     var tls: UInt8?
     var priority: Int8?
     package var sendAt: Int64?
-    /// The list, tags, labels and other stored fields (`StoredField.exported`).
+    /// The list, tags, labels and other stored fields (`StoredField.encodeForExport`).
     var fields: [String]?
     var content: Data
 
@@ -100,7 +100,7 @@ package struct BackupMessage: Codable, Hashable, Sendable {
         id = message.id.description
         sender = message.sender == "<>" ? "" : message.sender
         user = message.user
-        recipients = message.pendingRecipients.map { index in
+        recipients = message.pendingRecipientIndices.map { index in
             let asked = options.recipient(index)
             return Recipient(
                 address: message.recipients[index].address, notify: asked.notify?.rawValue,
@@ -111,13 +111,13 @@ package struct BackupMessage: Codable, Hashable, Sendable {
         envelopeId = options.envelopeID.isEmpty ? nil : Data(options.envelopeID)
         tls = options.tls?.rawValue
         priority = options.priority
-        sendAt = options.release(accepted: message.accepted)?.milliseconds
+        sendAt = options.releaseTime(accepted: message.accepted)?.milliseconds
         self.content = Data(content)
     }
 
     var options: EnvelopeOptions {
         var options = EnvelopeOptions()
-        options.returned = returned.flatMap(EnvelopeOptions.Returned.init)
+        options.returned = returned.flatMap(EnvelopeOptions.ReturnedContent.init)
         options.envelopeID = Array(envelopeId ?? Data())
         options.tls = tls.flatMap(EnvelopeOptions.TLS.init)
         options.priority = priority
@@ -134,7 +134,7 @@ package struct BackupMessage: Codable, Hashable, Sendable {
 
 extension MessageStatus {
     /// The positions of the recipients that are neither finished nor cancelled.
-    var pendingRecipients: [Int] {
+    var pendingRecipientIndices: [Int] {
         recipients.indices.filter { !["delivered", "failed", "cancelled", "expired"].contains(recipients[$0].state) }
     }
 }

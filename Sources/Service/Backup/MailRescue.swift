@@ -18,8 +18,8 @@ package final class MailRescue: Sendable {
     private static let batchBytes: UInt64 = 8 << 20
 
     private struct State {
-        var held = 0
-        var heldAt: Instant?
+        var heldMessageCount = 0
+        var lastHeldAt: Instant?
         var failure: String?
     }
 
@@ -29,7 +29,7 @@ package final class MailRescue: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    deinit { thread.abandon() }
+    deinit { thread.stopWithoutWaiting() }
 
     package var problems: [Problem] {
         let state = state.withLock { $0 }
@@ -43,10 +43,10 @@ package final class MailRescue: Sendable {
                     remedy: "keep this node's data directory, and start all nodes")
             ]
         }
-        guard let time = state.heldAt, Clock.instant() - time < .days(1) else { return [] }
+        guard let time = state.lastHeldAt, Clock.instant() - time < .days(1) else { return [] }
         return [
             Problem(
-                .mailRescued, severity: .warning, summary: cause, messages: state.held,
+                .mailRescued, severity: .warning, summary: cause, messages: state.heldMessageCount,
                 effect: "messages were recovered from this node's copies, and held",
                 automaticAction:
                     "does not send them by itself, because they may have been delivered or cancelled meanwhile",
@@ -76,18 +76,19 @@ package final class MailRescue: Sendable {
         guard let store = await services.backup.store() else { return }
         let queue = try await thread.run { Result { try OfflineQueue([(journal, path)]) } }.get()
         let restore = MessageRestore(
-            services: services, store: store, source: "recovered from a journal that a reverted node had lost")
-        var (rest, isComplete) = (queue.entries[...], queue.damage.isEmpty)
+            services: services, store: store, holdReasonPrefix: "recovered from a journal that a reverted node had lost"
+        )
+        var (rest, isComplete) = (queue.entries[...], queue.damageDescriptions.isEmpty)
         while !rest.isEmpty {
             var bytes: UInt64 = 0
             let batch = rest.prefix(MailRescue.batchSize).prefix {
                 exchange(&bytes, with: bytes + $0.status.size.bytes) < MailRescue.batchBytes
             }
             rest = rest.dropFirst(batch.count)
-            let queued = try await restore.queued(among: batch.map(\.status.id.description))
+            let queued = try await restore.queuedIDs(among: batch.map(\.status.id.description))
             var messages: [BackupMessage] = []
             for entry in batch where !queued.contains(entry.status.id.description) {
-                guard var message = entry.stored, !message.recipients.isEmpty,
+                guard var message = entry.backupMessage, !message.recipients.isEmpty,
                     await QueueService(services).trace(entry.status.id).trace?.finished != true
                 else { continue }
                 guard let content = try await thread.run({ Result { try queue.content(of: entry) } }).get() else {
@@ -100,15 +101,17 @@ package final class MailRescue: Sendable {
             let answer = try await restore.restore(messages)
             isComplete = isComplete && answer.rejected.isEmpty
             guard answer.counts.held > 0 else { continue }
-            state.withLock { ($0.held, $0.heldAt) = ($0.held + answer.counts.held, Clock.instant()) }
+            state.withLock {
+                ($0.heldMessageCount, $0.lastHeldAt) = ($0.heldMessageCount + answer.counts.held, Clock.instant())
+            }
             services.process.log.log(
                 "mail-rescued", .warning, [.init("journal", "\(journal)"), .init("count", "\(answer.counts.held)")])
         }
-        try await finish(path, isComplete: isComplete)
+        try await removeOrSetAsideFile(path, isComplete: isComplete)
     }
 
     /// Keeps the file for the operator if any of its messages could not be queued.
-    private func finish(_ path: String, isComplete: Bool) async throws(FileError) {
+    private func removeOrSetAsideFile(_ path: String, isComplete: Bool) async throws(FileError) {
         let failure = await thread.run { () -> FileError? in
             (isComplete ? unlink(path) : rename(path, path + ".damaged")) == 0 ? nil : FileError("remove", path)
         }

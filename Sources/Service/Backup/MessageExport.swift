@@ -9,10 +9,12 @@ extension NodeServices {
     /// `GET /api/v1/queue/ID/stored`. Any node with a copy of the message can respond.
     package func storedMessage(_ id: String, isLocal: Bool) async throws(ServiceError) -> BackupMessage {
         let id = MessageID(try Parse.id(id, "id"))
-        if let (message, options) = await backup.queued([id])[0], let fields = await backup.storedFields(of: message) {
+        if let (message, options) = await backup.queuedMessages([id])[0],
+            let fields = await backup.storedFields(of: message)
+        {
             return BackupMessage(message, options, fields: fields)
         }
-        let peers = await gather(
+        let peers = await gatherFromPeers(
             Endpoints.storedMessage[id.description], from: isLocal ? [] : otherNodes(), timeout: PeerTimeout.listing)
         if let found = peers.responses.first { return found.answer }
         throw ServiceError(
@@ -22,12 +24,12 @@ extension NodeServices {
 
 extension BackupMessage {
     /// Whether the labels have filled a template, which makes them content.
-    package var hasTemplateData: Bool { StoredField.templated.occurs(in: StoredField.imported(fields ?? [])) }
+    package var hasTemplateData: Bool { StoredField.templated.occurs(in: StoredField.decodeFromExport(fields ?? [])) }
 }
 
 extension ImportedMessage {
     /// Recipients are matched by address, because the operator may have edited them in the exported file.
-    package mutating func adopt(_ exported: BackupMessage) {
+    package mutating func copyOptionsAndFields(_ exported: BackupMessage) {
         var stored = exported
         let known = Dictionary(stored.recipients.map { ($0.address, $0) }) { first, _ in first }
         stored.recipients = recipients.map { known[$0] ?? .init(address: $0) }

@@ -12,16 +12,16 @@ internal import Submission
 
 /// Queues the messages of a backup under new ids and holds them. Each message is queued at most once.
 ///
-/// Before a message is submitted, a note in the store records its new id; afterwards the note changes to `done`. After
+/// Before a message is submitted, a note in the store records its new id; afterwards the note changes to `doneMarker`. After
 /// a crash between these steps, looking up the new id in the queue shows whether the message was accepted.
 struct MessageRestore: Sendable {
-    private static let done = "done"
+    private static let doneMarker = "done"
     private static let maximumMessages = 1000
 
     let services: NodeServices
     let store: BackupStore
     /// Where the messages come from. The reason for each hold begins with this text.
-    var source = "restored from a backup"
+    var holdReasonPrefix = "restored from a backup"
 
     func restore(_ messages: [BackupMessage]) async throws(ServiceError) -> RestorePartAnswer {
         guard messages.count <= MessageRestore.maximumMessages, Set(messages.map(\.id)).count == messages.count else {
@@ -30,21 +30,22 @@ struct MessageRestore: Sendable {
         var answer = RestorePartAnswer()
         let messages = messages.filter { message in
             do throws(ServiceError) {
-                try message.imported(as: MessageID(try Parse.id(message.id, "id")), source).checkEnvelope()
+                try message.importedMessage(as: MessageID(try Parse.id(message.id, "id")), holdReasonPrefix)
+                    .checkEnvelope()
                 return true
             } catch {
                 answer.rejected[message.id] = error.text
                 return false
             }
         }
-        let progress = try await store.progress(messages.map(\.progressKey)).fromStore()
-        let open = messages.filter { progress[$0.progressKey] != MessageRestore.done }
-        let queued = try await queued(among: open.map(\.id) + open.compactMap { progress[$0.progressKey] })
+        let progress = try await store.progressMarkers(messages.map(\.progressKey)).unwrapStoreResult()
+        let open = messages.filter { progress[$0.progressKey] != MessageRestore.doneMarker }
+        let queued = try await queuedIDs(among: open.map(\.id) + open.compactMap { progress[$0.progressKey] })
         var finished: [String: String] = [:]
         var missing: [BackupMessage] = []
         for message in open {
             if progress[message.progressKey].map(queued.contains) == true {
-                finished[message.progressKey] = MessageRestore.done
+                finished[message.progressKey] = MessageRestore.doneMarker
             } else if !queued.contains(message.id) {
                 missing.append(message)
             }
@@ -71,7 +72,7 @@ struct MessageRestore: Sendable {
                 if reply.isTransient { delay = reply } else { answer.rejected[message.id] = "\(reply)" }
                 continue
             }
-            finished[message.progressKey] = MessageRestore.done
+            finished[message.progressKey] = MessageRestore.doneMarker
         }
         if !finished.isEmpty { try await store.recordProgress(finished) }
         if let delay { throw ServiceError("the node cannot accept mail now: \(delay)", .unavailable) }
@@ -95,7 +96,7 @@ struct MessageRestore: Sendable {
         throw ServiceError("the quarantine could not be stored; see baton status, and repeat the restore", .unavailable)
     }
 
-    func queued(among ids: [String]) async throws(ServiceError) -> Set<String> {
+    func queuedIDs(among ids: [String]) async throws(ServiceError) -> Set<String> {
         guard !ids.isEmpty else { return [] }
         let found = try await QueueService(services).listAll(.init(), ids: ids)
         guard found.silent.isEmpty else {
@@ -108,21 +109,23 @@ struct MessageRestore: Sendable {
     private func withoutErased(_ messages: [BackupMessage]) async throws(ServiceError) -> [BackupMessage] {
         let times = try messages.map { message throws(ServiceError) in try Parse.id(message.id, "id").time }
         guard let history = services.storage.historyFiles else { return messages }
-        return try await history.export { files throws(DatabaseError) in
+        return try await history.runOnExportThread { files throws(DatabaseError) in
             try files.erasures.load()
             return zip(messages, times).compactMap { message, accepted -> BackupMessage? in
                 var rest = message
                 rest.recipients.removeAll { files.isErased($0.address, since: accepted) }
                 return rest.recipients.isEmpty || files.isErased(rest.sender, since: accepted) ? nil : rest
             }
-        }.fromHistory()
+        }.unwrapHistoryRead()
     }
 
     /// Submits the messages in parallel, so that they share disk syncs.
     private func submit(_ due: [(message: BackupMessage, id: MessageID)]) async -> [(BackupMessage, ImportOutcome)] {
         await withTaskGroup(of: (BackupMessage, ImportOutcome).self) { group in
             for (message, id) in due {
-                group.addTask { (message, await services.queue.submit(message.imported(as: id, source))) }
+                group.addTask {
+                    (message, await services.queue.submit(message.importedMessage(as: id, holdReasonPrefix)))
+                }
             }
             return await group.reduce(into: []) { $0.append($1) }
         }
@@ -133,13 +136,13 @@ extension BackupMessage {
     fileprivate var progressKey: String { "message/\(id)" }
 
     /// Marks a message as uncertain only if it was not held, so that `queue release --uncertain` leaves earlier holds in place.
-    fileprivate func imported(as newID: MessageID, _ source: String) -> ImportedMessage {
+    fileprivate func importedMessage(as newID: MessageID, _ source: String) -> ImportedMessage {
         var message = ImportedMessage(
             id: id, sender: sender, recipients: recipients.map(\.address), user: user, content: Array(content),
             holdReason: "\(source), where it was \(wasHeld ? "held" : "queued") as \(id)")
         message.isUncertain = !wasHeld
         (message.options, message.fields) = (options, fields ?? [])
-        message.client = AcceptRecord.restoreClient
+        message.client = AcceptRecord.restoreClientAddress
         message.newID = newID
         return message
     }

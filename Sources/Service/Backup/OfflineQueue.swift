@@ -17,13 +17,13 @@ package struct OfflineQueue: Sendable {
         /// The message's last delivery attempt has no recorded outcome.
         package var isUncertain: Bool
         /// The message in backup form, without its content.
-        package var stored: BackupMessage?
+        package var backupMessage: BackupMessage?
     }
 
     package let time: WallTime
     package private(set) var entries: [Entry] = []
     /// A description of each damaged range.
-    package private(set) var damage: [String] = []
+    package private(set) var damageDescriptions: [String] = []
     private var files: [JournalID: OpenJournal] = [:]
 
     /// - Parameter paths: Oldest first.
@@ -45,12 +45,12 @@ package struct OfflineQueue: Sendable {
             func read(_ frame: (ScannedFrame) -> Void) throws -> ScanResult {
                 try scanJournal(
                     journal, length: file.size, afterDamage: .resynchronize,
-                    read: { offset, count in try file.readAround(at: offset, count: count) }, frame: frame)
+                    read: { offset, count in try file.readToleratingBadBlocks(at: offset, count: count) }, frame: frame)
             }
             let result = try read { frame in
                 switch frame.record {
                 case .accept(let accept) where !accept.headerFields.isEmpty:
-                    fields[accept.id] = StoredField.exported(accept.headerFields)
+                    fields[accept.id] = StoredField.encodeForExport(accept.headerFields)
                 case .attempt(let attempt): open.insert(attempt.message)
                 case .outcome(let outcome): open.remove(outcome.message)
                 default: break
@@ -58,21 +58,21 @@ package struct OfflineQueue: Sendable {
                 node.recover(frame: frame, of: journal)
             }
             // Ignore the repairs that a starting node would make to the file.
-            _ = try node.recovered(journal: journal, scan: result) { _ = try read($0) }
-            damage += result.gaps.map { "\(path): \($0)" }
+            _ = try node.finishRecovery(journal: journal, scan: result) { _ = try read($0) }
+            damageDescriptions += result.damagedRanges.map { "\(path): \($0)" }
         }
         for message in node.list(QueueFilter(), limit: .max, at: now).messages {
             let stored = node.envelopeOptions(of: message.id).map {
                 BackupMessage(message, $0, fields: fields[message.id] ?? [])
             }
-            entries.append(Entry(status: message, isUncertain: open.contains(message.id), stored: stored))
+            entries.append(Entry(status: message, isUncertain: open.contains(message.id), backupMessage: stored))
         }
     }
 
     /// The message as an `.eml` file; nil if the journal ends in the middle of it.
     package func content(of entry: Entry) throws(FileError) -> [UInt8]? {
         var bytes: [UInt8] = []
-        for run in entry.status.content.runs {
+        for run in entry.status.content.byteRanges {
             let piece = try files[entry.status.content.journal]?.read(at: run.offset, count: Int(run.count))
             guard let piece, piece.count == Int(run.count) else { return nil }
             bytes += piece

@@ -13,19 +13,19 @@ internal import SQLiteDatabase
 /// All parts go to one node. The other nodes then copy the store and the history from it, as a replacement node would.
 extension BackupService {
     /// A request between nodes is limited to 256 KiB.
-    private static let peerRequestBytes = 250 << 10
+    private static let maximumPeerRequestBytes = 250 << 10
 
     package func beginRestore(_ asked: RestoreRequest) async throws(ServiceError) -> RestoreStart {
         let manifest = asked.manifest
         try await checkSettings(for: manifest)
-        let survey = try await BackupSurvey(services)
-        guard survey.unreachable.isEmpty else {
+        let survey = try await BackupPreflight(services)
+        guard survey.unreachableNodeReasons.isEmpty else {
             throw ServiceError(
-                "a restore needs all nodes: \(survey.unreachable.joined(separator: "; ")). See baton status",
+                "a restore needs all nodes: \(survey.unreachableNodeReasons.joined(separator: "; ")). See baton status",
                 .unavailable)
         }
-        let store = try await restoreStore()
-        let interceptRepeat = try await store.hasBegun(manifest.id)
+        let store = try await requireRestoreStore()
+        let interceptRepeat = try await store.hasBegunRestore(manifest.id)
         let contents = Set(survey.overviews.values.flatMap(\.contents)).sorted()
         guard contents.isEmpty || interceptRepeat || asked.merge == true else {
             throw ServiceError(
@@ -41,7 +41,7 @@ extension BackupService {
 
     private func checkSettings(for manifest: BackupManifest) async throws(ServiceError) {
         guard ULID(text: manifest.id) != nil else { throw ServiceError("\(manifest.id) is not the id of a backup") }
-        try RequestLimits.check(manifest.created, "created", atMost: RequestLimits.name)
+        try RequestLimits.check(manifest.created, "created", atMost: RequestLimits.maximumNameBytes)
         guard manifest.contents.historyDays == 0 || services.history != nil else {
             throw ServiceError(
                 "the backup has message history, but history.retention is \"off\"; enable it for the restore",
@@ -49,7 +49,7 @@ extension BackupService {
         }
     }
 
-    private func restoreStore() async throws(ServiceError) -> BackupStore {
+    private func requireRestoreStore() async throws(ServiceError) -> BackupStore {
         guard let store = await services.backup.store() else {
             throw ServiceError(
                 "a restore needs cluster version 2. A new cluster reaches it once all its nodes have met; "
@@ -59,28 +59,30 @@ extension BackupService {
     }
 
     /// Throws unless `beginRestore` was called for this backup, so that no part can bypass the audit entry written there.
-    private func restoreStore(of backup: String) async throws(ServiceError) -> BackupStore {
-        let store = try await restoreStore()
-        guard try await store.hasBegun(backup) else {
+    private func requireRestoreStore(of backup: String) async throws(ServiceError) -> BackupStore {
+        let store = try await requireRestoreStore()
+        guard try await store.hasBegunRestore(backup) else {
             throw ServiceError("no restore of the backup \(backup) has begun", .conflict)
         }
         return store
     }
 
     package func restore(_ part: RestorePartRequest) async throws(ServiceError) -> RestorePartAnswer {
-        let store = try await restoreStore(of: part.backup)
+        let store = try await requireRestoreStore(of: part.backup)
         var answer = RestorePartAnswer()
         switch part.kind {
         case .store:
             let result: Result<Void, DatabaseError>
-            do { result = try await store.merge(page: Array(part.body)) } catch { throw part.malformed(error.reason) }
-            try result.fromStore()
+            do { result = try await store.merge(page: Array(part.body)) } catch {
+                throw part.malformedError(error.reason)
+            }
+            try result.unwrapStoreResult()
         case .records: try await restore(records: part.decoded(), store)
         case .erasures:
             guard let follower = services.storage.historyFiles else {
                 throw ServiceError("this node records no erasures", .notFound)
             }
-            try await follower.add(part.decoded()).intoHistory()
+            try await follower.add(part.decoded()).unwrapHistoryWrite()
         case .rows:
             let (history, day, rows) = (
                 try services.requireHistory(), try part.historyDay(), try part.decoded() as SegmentRows
@@ -94,7 +96,7 @@ extension BackupService {
             let history = try services.requireHistory()
             let result = try await history.store(
                 part.decoded(), day: part.historyDay(), hasRows: part.lacksRows != true,
-                quarantines: history.condition.quarantines)
+                quarantines: history.condition.quarantineCount)
             try part.check(result)
         case .audit: try await restore(audit: part.decoded())
         case .auditedMessages: try await restore(auditedMessages: part.decoded())
@@ -107,11 +109,11 @@ extension BackupService {
         -> DoneAnswer
     {
         // The empty write waits until a majority has stored the restored pages.
-        try await restoreStore(of: manifest.id).recordProgress([:])
+        try await requireRestoreStore(of: manifest.id).recordProgress([:])
         // Make `wait --for can-lose-one` wait until the other nodes have copied the restored history.
         replicator.invalidateComparisons()
         let compare = Endpoints.compareHistory.request()
-        let silent = await services.askPeers(compare, timeout: PeerTimeout.listing).silent
+        let silent = await services.askPeers(compare, timeout: PeerTimeout.listing).unresponsiveNodes
         await audit(.init(manifest.summary, verb: "finished"))
         return DoneAnswer(done: true, text: "restored \(manifest.summary)", silent: silent)
     }
@@ -120,15 +122,15 @@ extension BackupService {
     private func restore(records: [BackupRecord], _ store: BackupStore) async throws(ServiceError) {
         let nobody = ReplicaID(node: "", disk: DiskID(.zero))
         let suppressions = records.filter(\.isSuppression).map { $0.record(writer: nobody) }
-        try await store.merge(suppressions: suppressions).fromStore()
+        try await store.merge(suppressions: suppressions).unwrapStoreResult()
         var existing: [String: ClusterRecord] = [:]
-        for kind in BackupRecord.kinds {
+        for kind in BackupRecord.backedUpKinds {
             for record in await services.backup.records(ofKind: kind) { existing[record.key] = record }
         }
         let now = await services.state.time()
         var writes: [RecordWrite] = []
         for record in records.filter({ !$0.isSuppression }).map({ $0.record(writer: nobody) }) {
-            guard BackupRecord.kinds.contains(where: { record.key.hasPrefix(bytes: $0 + "/") }) else {
+            guard BackupRecord.backedUpKinds.contains(where: { record.key.hasPrefix(bytes: $0 + "/") }) else {
                 throw ServiceError("\(record.key) is not a record that can be restored")
             }
             // The later record wins, except that the backup's warm-up always replaces the one that a new cluster has just begun.
@@ -151,7 +153,7 @@ extension BackupService {
         if let error = await services.audit.add([], lists) {
             throw ServiceError("cannot write the audit log: \(error)", .failed)
         }
-        if await services.audit.confirm(within: PeerTimeout.command) { return }
+        if await services.audit.awaitMajority(within: PeerTimeout.command) { return }
         for list in lists {
             let silent = await services.send(list, timeout: PeerTimeout.command)
             guard silent.isEmpty else {
@@ -165,15 +167,15 @@ extension BackupService {
         let entries = listed.compactMap(\.validated)
         guard entries.count == listed.count else { throw ServiceError("an audit entry has a malformed id") }
         let body = HTTPResponse.json(entries).body
-        guard body.count <= Self.peerRequestBytes || listed.count == 1 else {
+        guard body.count <= Self.maximumPeerRequestBytes || listed.count == 1 else {
             try await restore(audit: Array(listed[..<(listed.count / 2)]))
             return try await restore(audit: Array(listed[(listed.count / 2)...]))
         }
         if let error = await services.audit.add(entries) {
             throw ServiceError("cannot write the audit log: \(error)", .failed)
         }
-        if await services.audit.confirm(within: PeerTimeout.command) { return }
-        let peers = await services.gather(Endpoints.storeAudit, entries, timeout: PeerTimeout.command)
+        if await services.audit.awaitMajority(within: PeerTimeout.command) { return }
+        let peers = await services.gatherFromPeers(Endpoints.storeAudit, entries, timeout: PeerTimeout.command)
         guard peers.silent.isEmpty else {
             throw ServiceError("the audit log was not stored on \(peers.silent.joined(separator: ", "))", .unavailable)
         }
@@ -183,12 +185,12 @@ extension BackupService {
 extension BackupStore {
     fileprivate static func key(ofBackup id: String) -> String { "backup/\(id)" }
 
-    fileprivate func hasBegun(_ backup: String) async throws(ServiceError) -> Bool {
-        try await !progress([BackupStore.key(ofBackup: backup)]).fromStore().isEmpty
+    fileprivate func hasBegunRestore(_ backup: String) async throws(ServiceError) -> Bool {
+        try await !progressMarkers([BackupStore.key(ofBackup: backup)]).unwrapStoreResult().isEmpty
     }
 
     func recordProgress(_ markers: [String: String]) async throws(ServiceError) {
-        guard try await write(markers: markers).fromStore() else { throw ServiceError.noMajority }
+        guard try await write(markers: markers).unwrapStoreResult() else { throw ServiceError.noMajority }
     }
 }
 
@@ -202,22 +204,24 @@ extension BackupManifest {
 }
 
 extension RestorePartRequest {
-    fileprivate func malformed(_ reason: String) -> ServiceError {
+    fileprivate func malformedError(_ reason: String) -> ServiceError {
         ServiceError("a part with \(kind) is malformed: \(reason)")
     }
 
     /// Malformed history is the client's error, not the node's.
     fileprivate func check<Value>(_ result: Result<Value, DatabaseError>) throws(ServiceError) {
-        if case .failure(let error) = result, error.isMalformedHistory { throw malformed("an id or a row is invalid") }
-        _ = try result.intoHistory()
+        if case .failure(let error) = result, error.isMalformedHistory {
+            throw malformedError("an id or a row is invalid")
+        }
+        _ = try result.unwrapHistoryWrite()
     }
 
     fileprivate func decoded<Body: Decodable>() throws(ServiceError) -> Body {
-        do { return try JSONDecoder().decode(Body.self, from: body) } catch { throw malformed("\(error)") }
+        do { return try JSONDecoder().decode(Body.self, from: body) } catch { throw malformedError("\(error)") }
     }
 
     fileprivate func historyDay() throws(ServiceError) -> Int {
-        guard let day, UInt16(exactly: day) != nil else { throw malformed("expected day, in days since 1970") }
+        guard let day, UInt16(exactly: day) != nil else { throw malformedError("expected day, in days since 1970") }
         return day
     }
 }

@@ -6,60 +6,64 @@ package protocol CampaignAPI: Sendable {
 }
 
 extension CampaignAPI {
-    package static var campaignRoutes: [HTTPRoute<Self>] { lists + broadcasts }
+    package static var campaignRoutes: [HTTPRoute<Self>] { listRoutes + broadcastRoutes }
 
-    private static var lists: [HTTPRoute<Self>] {
+    private static var listRoutes: [HTTPRoute<Self>] {
         [
             .bind(Endpoints.lists) { try await $0.campaigns($1).lists(key: $2[.key]) },
-            .bind(Endpoints.list) { try await $0.campaigns($1).list($1.parameter, key: $2[.key]) },
+            .bind(Endpoints.list) { try await $0.campaigns($1).list($1.pathParameter, key: $2[.key]) },
             .bind(Endpoints.contacts) {
                 try $2.rejectUnknownNames()
                 return try await $0.campaigns($1).contacts(
-                    of: $1.parameter, key: $2[.key], address: $2[.email], after: $2[.after] ?? "",
+                    of: $1.pathParameter, key: $2[.key], address: $2[.email], after: $2[.after] ?? "",
                     limit: $2[.email] == nil ? $1.limit(otherwise: 100) : 1)
             },
             .bind(Endpoints.previewSegment) {
                 try $2.rejectUnknownNames()
                 return try await $0.campaigns($1).preview(
-                    $2[.segment], of: $1.parameter, key: $2[.key], limit: $1.limit(otherwise: 10))
+                    $2[.segment], of: $1.pathParameter, key: $2[.key], limit: $1.limit(otherwise: 10))
             },
-            .bind(Endpoints.removeList) { try await $0.campaigns($1).removeList($1.parameter, key: $2.key) },
+            .bind(Endpoints.removeList) { try await $0.campaigns($1).removeList($1.pathParameter, key: $2.key) },
             .bind(Endpoints.addContacts) {
-                try await $0.campaigns($1).addContacts($2.contacts, to: $1.parameter, key: $2.key, dryRun: $2.dryRun)
+                try await $0.campaigns($1).addContacts(
+                    $2.contacts, to: $1.pathParameter, key: $2.key, dryRun: $2.dryRun)
             },
             .bind(Endpoints.removeContacts) {
-                try await $0.campaigns($1).removeContacts($2.emails, from: $1.parameter, key: $2.key, dryRun: $2.dryRun)
+                try await $0.campaigns($1).removeContacts(
+                    $2.emails, from: $1.pathParameter, key: $2.key, dryRun: $2.dryRun)
             },
             .bind(Endpoints.setListTitle) {
-                try await $0.campaigns($1).setTitle($2.title, of: $1.parameter, key: $2.key)
+                try await $0.campaigns($1).setTitle($2.title, of: $1.pathParameter, key: $2.key)
             },
             .bind(Endpoints.addSegment) {
-                try await $0.campaigns($1).addSegment($2.name, filter: $2.filter, to: $1.parameter, key: $2.key)
+                try await $0.campaigns($1).addSegment($2.name, filter: $2.filter, to: $1.pathParameter, key: $2.key)
             },
             .bind(Endpoints.removeSegment) {
-                try await $0.campaigns($1).removeSegment($2.name, from: $1.parameter, key: $2.key)
+                try await $0.campaigns($1).removeSegment($2.name, from: $1.pathParameter, key: $2.key)
             },
         ]
     }
 
-    private static var broadcasts: [HTTPRoute<Self>] {
+    private static var broadcastRoutes: [HTTPRoute<Self>] {
         [
             .bind(Endpoints.broadcasts) {
                 try await $0.campaigns($1).broadcasts(
                     key: $2[.key], before: $2[.before], limit: $1.limit(otherwise: 20))
             },
-            .bind(Endpoints.broadcast) { try await $0.campaigns($1).broadcast($1.parameter) },
-            .bind(Endpoints.broadcastReport) { try await $0.campaigns($1).broadcastReport($1.parameter) },
+            .bind(Endpoints.broadcast) { try await $0.campaigns($1).broadcast($1.pathParameter) },
+            .bind(Endpoints.broadcastReport) { try await $0.campaigns($1).broadcastReport($1.pathParameter) },
             .bind(Endpoints.broadcastRecipients) {
-                try await $0.campaigns($1).recipients(ofBroadcast: $1.parameter, before: $2[.before])
+                try await $0.campaigns($1).recipients(ofBroadcast: $1.pathParameter, before: $2[.before])
             },
             .bind(Endpoints.startBroadcast) { try await $0.campaigns($1).startBroadcast($2) },
             .bind(Endpoints.testBroadcast) { try await $0.campaigns($1).testBroadcast($2.broadcast) },
-            .bind(Endpoints.pauseBroadcast) { try await $0.campaigns($1).pauseBroadcast($1.parameter, isPaused: true) },
-            .bind(Endpoints.resumeBroadcast) {
-                try await $0.campaigns($1).pauseBroadcast($1.parameter, isPaused: false)
+            .bind(Endpoints.pauseBroadcast) {
+                try await $0.campaigns($1).pauseBroadcast($1.pathParameter, isPaused: true)
             },
-            .bind(Endpoints.cancelBroadcast) { try await $0.campaigns($1).cancelBroadcast($1.parameter) },
+            .bind(Endpoints.resumeBroadcast) {
+                try await $0.campaigns($1).pauseBroadcast($1.pathParameter, isPaused: false)
+            },
+            .bind(Endpoints.cancelBroadcast) { try await $0.campaigns($1).cancelBroadcast($1.pathParameter) },
         ]
     }
 }

@@ -13,7 +13,7 @@ package struct CampaignService: Service {
     }
 
     /// The API key whose lists and broadcasts a request is limited to; nil for all.
-    func owner(_ requested: String?) throws(ServiceError) -> String? {
+    func effectiveAPIKey(_ requested: String?) throws(ServiceError) -> String? {
         guard let apiKey else { return requested }
         guard requested ?? apiKey == apiKey else {
             throw ServiceError("key: an API key can use only its own lists", .forbidden)

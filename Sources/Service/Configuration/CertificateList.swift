@@ -10,7 +10,7 @@ package struct CertificateList: Hashable, Sendable {
     package var isEmpty: Bool { names.isEmpty && digests.isEmpty }
 
     package func contains(_ certificate: TLSCertificate, isVerified: Bool) -> Bool {
-        if digests.contains(certificate.fingerprint) || digests.contains(certificate.publicKey) { return true }
+        if digests.contains(certificate.fingerprint) || digests.contains(certificate.publicKeyDigest) { return true }
         return isVerified && (names.contains("*") || certificate.names.contains(where: names.contains))
     }
 }

@@ -132,7 +132,7 @@ package struct Configuration: Hashable, Sendable {
         package var clientCertificate = ClientCertificate.off
         package var clientCAFile: String?
         /// How to treat malformed content from trusted clients.
-        package var malformed = ContentCollector.Malformed.repair
+        package var malformed = ContentCollector.MalformedMailPolicy.repair
         package var authentication = Authentication.off
         /// Whether AUTH is allowed without TLS, which sends passwords unencrypted.
         package var authenticationWithoutTLS = false

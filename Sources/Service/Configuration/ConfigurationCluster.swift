@@ -43,11 +43,11 @@ extension Configuration {
         }
         for item in items.prefix(Configuration.maximumPeers) {
             guard let peer = HostPort(text: item.text), peer.port > 0, !peer.isUnspecified else {
-                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
                 continue
             }
             if cluster.peers.contains(peer) {
-                section.report.error(item.path, item.value.place, "\(peer) is listed twice")
+                section.report.error(item.path, item.value.position, "\(peer) is listed twice")
             } else {
                 cluster.peers.append(peer)
             }
@@ -61,7 +61,8 @@ extension Configuration {
             section.error("secretFiles", "expected at most \(Configuration.maximumSecrets) files, got \(items.count)")
         }
         if case .array(let given)? = section.value("secretFiles")?.kind, given.isEmpty {
-            section.error("secretFiles", "expected at least one file, got none; try: \(SecretFile.recipe("FILE"))")
+            section.error(
+                "secretFiles", "expected at least one file, got none; try: \(SecretFile.creationCommand("FILE"))")
         }
     }
 
@@ -105,7 +106,8 @@ extension Configuration {
         if section.value("secretFiles") == nil {
             section.error(
                 "secretFiles",
-                "missing: nodes authenticate each other with a shared secret; try: \(SecretFile.recipe("FILE"))")
+                "missing: nodes authenticate each other with a shared secret; try: \(SecretFile.creationCommand("FILE"))"
+            )
         }
     }
 
@@ -138,7 +140,7 @@ extension Configuration {
 
 extension Configuration.Cluster {
     /// The minimum length of a secret in bytes. A shorter secret could be guessed.
-    private static let minimumSecret = 16
+    private static let minimumSecretBytes = 16
 
     /// The number of configured nodes: the peers, and this node if it is not among them.
     package var nodeCount: Int {
@@ -171,12 +173,12 @@ extension Configuration.Cluster {
             // Suggest a new secret only if the file is missing or empty: replacing an unreadable one would isolate the node.
             var status = stat()
             guard stat(file, &status) == 0 ? status.st_size == 0 : errno == ENOENT else { throw error }
-            throw SecretFile.Refusal(text: "\(error.text); to create a new secret: \(SecretFile.recipe(file))")
+            throw SecretFile.Refusal(text: "\(error.text); to create a new secret: \(SecretFile.creationCommand(file))")
         }
-        guard secret.count >= minimumSecret else {
+        guard secret.count >= minimumSecretBytes else {
             throw SecretFile.Refusal(
                 text: "the secret in the first line of \(file) has \(secret.count) bytes: expected at least "
-                    + "\(minimumSecret); to create a new secret: \(SecretFile.recipe(file))")
+                    + "\(minimumSecretBytes); to create a new secret: \(SecretFile.creationCommand(file))")
         }
         return secret
     }
@@ -184,7 +186,7 @@ extension Configuration.Cluster {
 
 extension SecretFile {
     /// A shell command that creates a secret file which only its owner can read.
-    static func recipe(_ file: String) -> String {
+    static func creationCommand(_ file: String) -> String {
         "head -c 32 /dev/urandom | base64 > \(file); chmod 600 \(file)"
     }
 }

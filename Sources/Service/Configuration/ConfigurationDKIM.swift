@@ -61,11 +61,12 @@ extension Configuration {
             let name = field.text.lowercased()
             if name == "from" {
                 entry.report.error(
-                    field.path, field.value.place, "From must be signed; a signature without it is invalid")
+                    field.path, field.value.position, "From must be signed; a signature without it is invalid")
             } else if !SignedFields.names.contains(name) {
                 let known = SignedFields.names.dropFirst().joined(separator: ", ")
                 entry.report.error(
-                    field.path, field.value.place, "\"\(field.text)\" is never signed; the signed fields are: \(known)")
+                    field.path, field.value.position,
+                    "\"\(field.text)\" is never signed; the signed fields are: \(known)")
             }
             result.unsignedFields.append(name)
         }

@@ -7,14 +7,14 @@ import Routing
 /// Reads the settings for direct delivery: the `dns` section, and the keys of upstreams of type `mx`.
 extension Configuration {
     /// The number of name servers is limited, because they are queried one after another.
-    private static let maximumServers = 8
+    private static let maximumNameServers = 8
 
     mutating func readNameServers(_ section: ConfigurationSection) {
         let expectation = "a name server such as \"10.0.0.53\" or \"127.0.0.1:5353\""
         let servers = section.strings("servers", expectation) ?? []
-        if servers.count > Configuration.maximumServers {
+        if servers.count > Configuration.maximumNameServers {
             section.error(
-                "servers", "expected at most \(Configuration.maximumServers) name servers, got \(servers.count)")
+                "servers", "expected at most \(Configuration.maximumNameServers) name servers, got \(servers.count)")
         }
         for item in servers {
             if let address = SocketAddress(item.text) ?? IPAddress(item.text).map({ .ip($0, port: 53) }),
@@ -22,7 +22,7 @@ extension Configuration {
             {
                 dns.settings.servers.append(address)
             } else {
-                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
     }
@@ -40,14 +40,14 @@ extension Configuration {
             dns.settings.trustAnchorFile = DNSSettings.rootAnchorFile
         } else if let index = upstreams.firstIndex(where: { $0.kind == .mx }) {
             file.report.warning(
-                "upstreams[\(index)].type", file.place,
+                "upstreams[\(index)].type", file.position,
                 "DNSSEC and DANE are unavailable without \(DNSSettings.rootAnchorFile): "
                     + "install dns-root-data, or set dns.trustAnchorFile"
             )
         }
     }
 
-    func readDirect(_ section: ConfigurationSection, into upstream: inout Upstream) {
+    func readDirectDelivery(_ section: ConfigurationSection, into upstream: inout Upstream) {
         guard upstream.kind == .mx else {
             for key in ["port", "maximumConnectionsPerDomain", "blocklists"] where section.value(key) != nil {
                 section.error(key, "valid only with type: \"mx\"")

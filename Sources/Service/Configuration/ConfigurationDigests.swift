@@ -11,11 +11,11 @@ extension Configuration {
     ///
     /// Checksums may change between releases, because only nodes of the same release compare them. Their names may not:
     /// they are keys in the JSON of `status`.
-    package var gossip: [String: String] {
+    package var gossipedChecksums: [String: String] {
         func listing(_ checksums: [String: String]) -> String {
             checksums.map { "\($0)=\($1)" }.sorted().joined(separator: " ")
         }
-        let texts = comparedTexts
+        let texts = checksumInputs
         let sections = listing(texts.sections.mapValues(checksum))
         let settings = listing(texts.settings.mapValues(checksum).merging(secretDigests) { $1 })
         return [
@@ -24,14 +24,14 @@ extension Configuration {
     }
 
     /// The input of each checksum, by its name.
-    private var comparedTexts: (sections: [String: String], settings: [String: String]) {
+    private var checksumInputs: (sections: [String: String], settings: [String: String]) {
         var sections: [String: String] = [:]
         // These two are not keys of the file, but `status` lists them.
         var settings = [
             "tracking.opensOf": canonical(tracking.opensOf), "tracking.clicksOf": canonical(tracking.clicksOf),
         ]
         for (path, setting) in Setting.all {
-            guard let text = setting.comparedText?(self) else { continue }
+            guard let text = setting.checksumInput?(self) else { continue }
             switch setting.scope {
             case .local: break
             case .partOf(let name): sections[name, default: ""] += text + "\n"
@@ -76,12 +76,12 @@ extension Configuration {
         return files.map { ($0, "\(digest("key")):\(digest(Set($1).sorted().joined(separator: ",")))") }
     }
 
-    var comparedDNSSEC: String {
+    var dnssecChecksumInput: String {
         let isUsed = dns.settings.trustAnchorFile != nil && upstreams.contains { $0.kind == .mx }
         return "\(dns.isValidationDemanded) \(isUsed)"
     }
 
-    var comparedUpstreams: String {
+    var upstreamsChecksumInput: String {
         var shared = upstreams
         for index in shared.indices {
             shared[index].helo = nil
@@ -92,14 +92,14 @@ extension Configuration {
     }
 
     /// Formats users explicitly, because the reflection in `canonical` is too slow for 100,000 users.
-    var comparedUsers: String {
+    var usersChecksumInput: String {
         smtp.users.sorted { $0.key < $1.key }.map { name, user in
             "\(name) \(user.password.text) \(user.senders.joined(separator: " ")) \(user.limits.messages ?? 0) "
                 + "\(user.limits.recipients ?? 0) \(user.maximumMessageSize?.bytes ?? 0) \(user.obeysProviderHeaders)"
         }.joined(separator: "\n")
     }
 
-    var comparedDomainKeys: String {
+    var domainKeysChecksumInput: String {
         domainKeys.all.map {
             "\($0.recordName) \($0.signsSubdomains) \($0.unsignedFields) \(KeyRecord($0.key).text)"
         }.sorted().joined(separator: "\n")

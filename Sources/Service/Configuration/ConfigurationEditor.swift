@@ -6,7 +6,7 @@ package import Primitives
 /// A path is keys and list indices, separated by dots: `upstreams.0.address`.
 package struct ConfigurationEditor: Sendable {
     /// A new entry starts a new line rather than pass this column.
-    private static let width = 120
+    private static let maximumLineWidth = 120
 
     package private(set) var text: ConfigurationText
     private var source: JSON5Source
@@ -38,7 +38,7 @@ package struct ConfigurationEditor: Sendable {
     }
 
     /// The paths of a list's items.
-    package func items(_ path: String) -> [String] {
+    package func itemPaths(_ path: String) -> [String] {
         guard let list = entry(path), list.value.isList else { return [] }
         return list.children.indices.map { "\(path).\($0)" }
     }
@@ -59,12 +59,12 @@ package struct ConfigurationEditor: Sendable {
     package mutating func set(_ path: String, to value: some JSONRepresentable) throws(ConfigurationProblem) {
         if let range = entry(path)?.value.extent.value {
             guard !has(path, value.json) else { return }
-            return try replace([(range, source.commentLines(in: range) + written(value.json).utf8)])
+            return try replace([(range, source.commentLines(in: range) + formattedValue(value.json).utf8)])
         }
         let (parentPath, key) = path.split(atLast: ".") ?? ("", path)
         guard let parent = entry(parentPath) else { return try set(parentPath, to: JSON.members([(key, value.json)])) }
         guard parent.isObject else { throw problem(parentPath, parent, expected: "an object {…}") }
-        try append(label(key) + written(value.json), to: parent)
+        try append(formattedKey(key) + formattedValue(value.json), to: parent)
     }
 
     /// Sets a list whose order does not matter. The items that remain keep their place, beside their comments.
@@ -74,7 +74,7 @@ package struct ConfigurationEditor: Sendable {
             return
         }
         for item in wanted where !strings(path).contains(item) { try insert(item, into: path) }
-        for item in items(path).reversed() where string(item).map(wanted.contains) != true { try remove(item) }
+        for item in itemPaths(path).reversed() where string(item).map(wanted.contains) != true { try remove(item) }
     }
 
     /// Adds an item to a list, by default at its end, and creates the list if it is missing.
@@ -83,10 +83,10 @@ package struct ConfigurationEditor: Sendable {
     ) throws(ConfigurationProblem) {
         guard let list = entry(path) else { return try set(path, to: [value]) }
         guard list.value.isList else { throw problem(path, list, expected: "a list […]") }
-        let item = written(value.json)
+        let item = formattedValue(value.json)
         guard list.children.indices.contains(index) else { return try append(item, to: list) }
         // The comments above the next item belong to it, so insert ahead of them.
-        let above = list.children[index].before
+        let above = list.children[index].leadingTrivia
         if source.lineStart(above.startIndex) == above.startIndex {
             let line = source.indentation(at: above.endIndex) + item + "," + source.lineBreak
             try replace([insertion(line, at: above.startIndex)])
@@ -102,7 +102,9 @@ package struct ConfigurationEditor: Sendable {
         else { return }
         let newLast = siblings.last?.entry == extent.entry ? siblings.dropLast().last : nil
         let comments = source.commentLines(in: extent.entry)
-        let range = comments.isEmpty ? source.withSpace(extent.entry, after: newLast?.entry.upperBound) : extent.entry
+        let range =
+            comments.isEmpty
+            ? source.includingAdjacentWhitespace(extent.entry, after: newLast?.entry.upperBound) : extent.entry
         var edits: [Edit] = [(range, comments)]
         if let end = newLast?.entry.upperBound, !extent.hasComma { edits.append((end - 1..<end, [])) }
         try replace(edits)
@@ -119,7 +121,7 @@ package struct ConfigurationEditor: Sendable {
             edits = [insertion(indentation + new + comma + source.lineBreak, at: source.lineStart(closing))]
         } else {
             let end = source.startOfBlanks(before: closing)
-            let fits = end - source.lineStart(end) + new.utf8.count < Self.width
+            let fits = end - source.lineStart(end) + new.utf8.count < Self.maximumLineWidth
             let gap = last == nil ? "" : fits ? " " : source.lineBreak + indentation
             edits = [insertion(gap + new + (last?.hasComma == true ? "," : ""), at: end)]
         }
@@ -150,7 +152,7 @@ package struct ConfigurationEditor: Sendable {
     package mutating func removeComment(_ comment: String) throws(ConfigurationProblem) {
         guard let range = source.comments(in: bytes.indices).first(where: { bytes[$0].elementsEqual(comment.utf8) })
         else { return }
-        try replace([(source.withSpace(range), [])])
+        try replace([(source.includingAdjacentWhitespace(range), [])])
     }
 
     // MARK: Writing
@@ -167,23 +169,26 @@ package struct ConfigurationEditor: Sendable {
     }
 
     /// A file with quoted keys may be plain JSON that another program reads.
-    private var quotesKeys: Bool { text.children.first?.opening.first == UInt8(ascii: "\"") }
+    private var quotesKeys: Bool { text.children.first?.openingText.first == UInt8(ascii: "\"") }
 
-    private func label(_ key: String) -> String {
+    private func formattedKey(_ key: String) -> String {
         let isBare = !quotesKeys && !key.isEmpty && key.allSatisfy { $0.isASCII && $0.isLetter }
-        return (isBare ? key : written(.text(key))) + ": "
+        return (isBare ? key : formattedValue(.text(key))) + ": "
     }
 
-    private func written(_ value: JSON) -> String {
+    private func formattedValue(_ value: JSON) -> String {
         switch value {
-        case .list(let items): "[\(items.map(written).joined(separator: ", "))]"
-        case .members(let members): "{ \(members.map { label($0) + written($1) }.joined(separator: ", ")) }"
+        case .list(let items): "[\(items.map(formattedValue).joined(separator: ", "))]"
+        case .members(let members):
+            "{ \(members.map { formattedKey($0) + formattedValue($1) }.joined(separator: ", ")) }"
         default: String(decoding: value.bytes, as: UTF8.self)
         }
     }
 
     private func problem(_ path: String, _ entry: ConfigurationText, expected: String) -> ConfigurationProblem {
-        .init(path: path, line: entry.value.place.line, text: "expected \(expected), got \(entry.value.described)")
+        .init(
+            path: path, line: entry.value.position.line,
+            text: "expected \(expected), got \(entry.value.diagnosticDescription)")
     }
 }
 
@@ -196,7 +201,7 @@ extension JSON5 {
         switch kind {
         case .null: .null
         case .boolean(let flag): .flag(flag)
-        case .number: .literal(described)
+        case .number: .literal(diagnosticDescription)
         case .string(let text): .text(text)
         case .array(let items): .list(items.map(\.json))
         case .object(let members): .members(members.map { ($0.key, $0.value.json) })

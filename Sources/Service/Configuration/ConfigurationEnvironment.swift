@@ -7,7 +7,7 @@ extension Configuration {
     /// The placeholder for the configuration file's path when `BATON_…` variables configure the node.
     package static let environmentPath = "(environment)"
 
-    package static var isInEnvironment: Bool {
+    package static var isDefinedByEnvironment: Bool {
         ["BATON_UPSTREAM", "BATON_UPSTREAM_FILE"].contains { ProcessEnvironment.value($0) != nil }
     }
 
@@ -16,7 +16,7 @@ extension Configuration {
         EnvironmentSettings().dataDirectory ?? Configuration().node.dataDirectory
     }
 
-    static func loadEnvironment() -> Reading {
+    static func loadEnvironment() -> LoadResult {
         func withoutNulls(_ value: JSON) -> JSON {
             switch value {
             case .null: .absent
@@ -31,8 +31,10 @@ extension Configuration {
         var reading = addingFiles(to: read(text), text, directory: "")
         if let user { reading.configuration?.smtp.users[user.name] = user }
         // If a variable is unreadable, drop the parser's errors, which would report it again as a missing setting.
-        reading.errors = settings.report.errors.isEmpty ? reading.errors.map(settings.renamed) : settings.report.errors
-        reading.warnings = settings.misspellings + settings.report.warnings + reading.warnings.map(settings.renamed)
+        reading.errors =
+            settings.report.errors.isEmpty ? reading.errors.map(settings.withVariableName) : settings.report.errors
+        reading.warnings =
+            settings.misspellings + settings.report.warnings + reading.warnings.map(settings.withVariableName)
         if !reading.errors.isEmpty { reading.configuration = nil }
         return reading
     }
@@ -44,14 +46,15 @@ private final class EnvironmentSettings {
     private static let salt = randomBytes(16)
     let report = ConfigurationReport()
     /// The variables that were looked up, and the setting that each provides.
-    private var known: [(name: String, setting: String?)] = []
+    private var knownVariables: [(name: String, setting: String?)] = []
 
     var dataDirectory: String? { text("BATON_DATA_DIRECTORY", "node.dataDirectory") }
 
     func document(hasUser: Bool) -> JSON {
-        let certificate = plain("BATON_CERTIFICATE_FILE", "smtp.certificateFile")
+        let certificate = lookUpVariable("BATON_CERTIFICATE_FILE", "smtp.certificateFile")
         let tls: JSON = [
-            "certificateFile": certificate, "privateKeyFile": plain("BATON_PRIVATE_KEY_FILE", "smtp.privateKeyFile"),
+            "certificateFile": certificate,
+            "privateKeyFile": lookUpVariable("BATON_PRIVATE_KEY_FILE", "smtp.privateKeyFile"),
         ]
         let smtp: JSON = [
             "hostname": text("BATON_HOSTNAME", "smtp.hostname") ?? Self.hostname,
@@ -91,7 +94,7 @@ private final class EnvironmentSettings {
                 variable, nil, "expected HOST:PORT; put the login in \(variable)_USER and \(variable)_PASSWORD")
         }
         let (user, tls) = (text("\(variable)_USER", "\(path).user"), text("\(variable)_TLS", "\(path).tls"))
-        let authorities = plain("\(variable)_CA_FILE", "\(path).caFile")
+        let authorities = lookUpVariable("\(variable)_CA_FILE", "\(path).caFile")
         if authorities != nil, user == nil, tls == nil {
             report.warning("\(variable)_CA_FILE", nil, "has no effect: set \(variable)_TLS=verify")
         }
@@ -120,8 +123,10 @@ private final class EnvironmentSettings {
     private func listeners(hasUser: Bool, hasCertificate: Bool) -> [JSON] {
         let addresses = list("BATON_LISTEN") ?? ["0.0.0.0:2525"]
         let variable = "BATON_AUTHENTICATION_WITHOUT_TLS"
-        for index in addresses.indices { known.append((variable, "smtp.listeners[\(index)].authenticationWithoutTls")) }
-        known.append(("BATON_LISTEN", "smtp.listeners"))
+        for index in addresses.indices {
+            knownVariables.append((variable, "smtp.listeners[\(index)].authenticationWithoutTls"))
+        }
+        knownVariables.append(("BATON_LISTEN", "smtp.listeners"))
         let withoutTLS = flag(variable) ?? .flag(false)
         let offersLogin = hasCertificate || withoutTLS == .flag(true)
         if hasUser, !offersLogin {
@@ -149,7 +154,7 @@ private final class EnvironmentSettings {
             let text = String(decoding: try SecretFile.readText(path), as: UTF8.self)
             if let problem = UsersFile.problem(ofPassword: text) { throw SecretFile.Refusal(text: problem) }
             guard let password = StoredPassword(text, salt: Self.salt) else {
-                let rule = "up to \(StoredPassword.maximumPassword) bytes without control characters"
+                let rule = "up to \(StoredPassword.maximumPasswordBytes) bytes without control characters"
                 throw SecretFile.Refusal(text: "expected a password of \(rule)")
             }
             return User(name: name, password: password, senders: list("BATON_SENDER_DOMAINS") ?? ["*"])
@@ -168,24 +173,24 @@ private final class EnvironmentSettings {
 
     // MARK: Variables
 
-    private func plain(_ name: String, _ setting: String?) -> String? {
-        known.append((name, setting))
+    private func lookUpVariable(_ name: String, _ setting: String?) -> String? {
+        knownVariables.append((name, setting))
         return ProcessEnvironment.value(name)
     }
 
-    private func source(_ name: String, _ setting: String?) -> (value: String?, file: String?) {
-        let (value, file) = (plain(name, setting), plain(name + "_FILE", nil))
+    private func valueOrFile(_ name: String, _ setting: String?) -> (value: String?, file: String?) {
+        let (value, file) = (lookUpVariable(name, setting), lookUpVariable(name + "_FILE", nil))
         if value != nil, file != nil { report.error(name, nil, "conflicts with \(name)_FILE: set only one of them") }
         return (value, file)
     }
 
     private func secretPath(_ name: String, _ setting: String? = nil) -> String? {
-        let (value, file) = source(name, setting)
+        let (value, file) = valueOrFile(name, setting)
         return value == nil ? file : SecretFile.variablePrefix + name
     }
 
     private func text(_ name: String, _ setting: String? = nil) -> String? {
-        let (value, file) = source(name, setting)
+        let (value, file) = valueOrFile(name, setting)
         guard let file else { return value }
         switch readFile(file, limit: SmallFile.limit) {
         case .failure(let failure): report.error(name + "_FILE", nil, "\(file) cannot be read: \(failure.text)")
@@ -209,8 +214,8 @@ private final class EnvironmentSettings {
     // MARK: Problems
 
     /// Rewrites a problem so that it names the environment variable instead of the setting.
-    func renamed(_ problem: ConfigurationProblem) -> ConfigurationProblem {
-        let name = known.first { $0.setting.map(problem.path.hasPrefix(bytes:)) == true }?.name ?? problem.path
+    func withVariableName(_ problem: ConfigurationProblem) -> ConfigurationProblem {
+        let name = knownVariables.first { $0.setting.map(problem.path.hasPrefix(bytes:)) == true }?.name ?? problem.path
         let text = problem.text.hasPrefix("missing: expected a file") ? "missing: set it or \(name)_FILE" : problem.text
         let remedy = "publish the port only on 127.0.0.1, or set BATON_CERTIFICATE_FILE"
         return ConfigurationProblem(
@@ -219,7 +224,7 @@ private final class EnvironmentSettings {
 
     /// Warns only about names close to known ones, because Kubernetes sets others, such as `BATON_PORT` for a service "baton".
     var misspellings: [ConfigurationProblem] {
-        let names = known.compactMap { $0.name.removing(prefix: "BATON_") }
+        let names = knownVariables.compactMap { $0.name.removing(prefix: "BATON_") }
         return ProcessEnvironment.names.compactMap { variable in
             guard let name = variable.removing(prefix: "BATON_"), !names.contains(name),
                 let best = Self.closestName(to: name, of: names)

@@ -57,11 +57,11 @@ extension Setting {
 
     /// The meaning, and the default or else the alternatives to it.
     private var comment: String {
-        guard members.isEmpty else { return meaning }
+        guard members.isEmpty else { return documentation }
         if let defaultText {
-            return "\(meaning) (\(defaultText.hasPrefix("required") ? "" : "default: ")\(defaultText))"
+            return "\(documentation) (\(defaultText.hasPrefix("required") ? "" : "default: ")\(defaultText))"
         }
-        return defaultValue == nil || values.isEmpty ? meaning : "\(meaning) (\(values))"
+        return defaultValue == nil || validValues.isEmpty ? documentation : "\(documentation) (\(validValues))"
     }
 }
 

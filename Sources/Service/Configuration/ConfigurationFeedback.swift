@@ -16,7 +16,7 @@ extension Configuration {
         package var domain: String?
         /// The file with the secret that signs tagged senders. Nil uses the cluster's secrets.
         package var secretFile: String?
-        package var keep = KeepSettings()
+        package var keep = UnconfirmedMailSettings()
     }
 
     mutating func readFeedbackDomain(_ section: ConfigurationSection) {
@@ -36,7 +36,8 @@ extension Configuration {
             feedback.keep.duration = nil
         } else if let value = section.value("keepFor") {
             guard case .string(let text) = value.kind, let duration = Duration(text: text), duration > .zero else {
-                return section.error("keepFor", "expected \"off\" or a duration such as \"4h\", got \(value.described)")
+                return section.error(
+                    "keepFor", "expected \"off\" or a duration such as \"4h\", got \(value.diagnosticDescription)")
             }
             feedback.keep.duration = section.duration("keepFor", in: .seconds(1)...Duration.days(7))
             feedback.keep.followsProviders = false
@@ -63,29 +64,32 @@ extension Configuration {
 
     private func checkFeedback(_ upstream: Upstream, at path: String, _ file: ConfigurationSection) {
         if upstream.feedback != nil, feedback.listen == nil {
-            file.report.error("\(path).feedback", file.place, "needs feedback.listen to receive its events")
+            file.report.error("\(path).feedback", file.position, "needs feedback.listen to receive its events")
         }
         if upstream.feedback?.form == .resend, upstream.maximumRecipients != 1 {
             file.report.error(
-                "\(path).maximumRecipients", file.place, "must be 1, because Resend's events do not name the recipient")
+                "\(path).maximumRecipients", file.position,
+                "must be 1, because Resend's events do not name the recipient")
         }
-        guard let sender = upstream.envelopeSender, let halves = EnvelopeTags.halves(of: sender) else { return }
+        guard let sender = upstream.envelopeSender, let halves = EnvelopeTags.prefixAndSuffix(of: sender) else {
+            return
+        }
         let domain = halves.after.split(atLast: "@")?.after.lowercased() ?? ""
         if feedback.domain != domain {
             let has = feedback.domain.map { "is \"\($0)\"" } ?? "is missing"
             file.report.error(
-                "\(path).envelopeSender", file.place, "bounces go to \(domain), but feedback.domain \(has)")
+                "\(path).envelopeSender", file.position, "bounces go to \(domain), but feedback.domain \(has)")
         }
         if upstream.feedback == nil, upstream.maximumRecipients > 1, upstreams.count > 1, feedback.keep.duration != nil
         {
             file.report.warning(
-                "\(path).envelopeSender", file.place,
+                "\(path).envelopeSender", file.position,
                 "blocked mail with several recipients cannot be resent: set maximumRecipients to 1")
         }
         if feedback.secretFile == nil, cluster.secretFiles.isEmpty {
             file.report.error(
-                "feedback.secretFile", file.place,
-                "missing: envelopeSender is signed with a secret; try: \(SecretFile.recipe("FILE"))")
+                "feedback.secretFile", file.position,
+                "missing: envelopeSender is signed with a secret; try: \(SecretFile.creationCommand("FILE"))")
         }
     }
 
@@ -95,7 +99,7 @@ extension Configuration {
         if let sender = section.string("envelopeSender", "a sender such as \"b+{id}@b.example.net\"") {
             let sample = sender.replacing(bytes: "{id}", with: String(repeating: "0", count: EnvelopeTags.length))
             let address = try? Address(path: Array(sample.utf8))
-            if EnvelopeTags.halves(of: sender) == nil || address == nil {
+            if EnvelopeTags.prefixAndSuffix(of: sender) == nil || address == nil {
                 let room = Address.Limit.localPart - EnvelopeTags.length
                 section.error(
                     "envelopeSender",

@@ -8,36 +8,37 @@ extension Configuration {
     package static let maximumFileSize = 1 << 20
 
     /// Maps paths to temporary files that are read instead, so that a change can be validated before it is made.
-    @TaskLocal package static var drafts: [String: String] = [:]
+    @TaskLocal package static var draftFilesByPath: [String: String] = [:]
 
     /// Reads and validates a configuration file and the files that it names. Relative paths start at the file's directory.
     ///
     /// - Parameter readsNamedFiles: False for clients of a running node, which must still reach the node if a named file is broken.
-    package static func load(path: String, readsNamedFiles: Bool = true) -> Reading {
+    package static func load(path: String, readsNamedFiles: Bool = true) -> LoadResult {
         load(path: path, readsNamedFiles: readsNamedFiles) { _, check in check() }
     }
 
     /// - Parameter context: Called if the configuration is valid. It must run `check`, which validates the named files,
     ///   and may do so as another user.
     package static func load(
-        path: String, readsNamedFiles: Bool = true, context: (Configuration, _ check: () -> Reading) throws -> Reading
-    ) rethrows -> Reading {
+        path: String, readsNamedFiles: Bool = true,
+        context: (Configuration, _ check: () -> LoadResult) throws -> LoadResult
+    ) rethrows -> LoadResult {
         if path == environmentPath { return loadEnvironment() }
         let text: [UInt8]
-        switch readFile(drafts[path] ?? path, limit: maximumFileSize) {
+        switch readFile(draftFilesByPath[path] ?? path, limit: maximumFileSize) {
         case .success(let bytes): text = bytes
         case .failure(let failure):
             let problem = ConfigurationProblem(path: "", line: 0, text: "cannot be read: \(failure.text)")
-            return Reading(configuration: nil, errors: [problem], warnings: [])
+            return LoadResult(configuration: nil, errors: [problem], warnings: [])
         }
         let directory = parentDirectory(of: path)
         let reading = read(text, directory: directory)
         guard readsNamedFiles else { return reading }
-        func check() -> Reading { addingFiles(to: reading, text, directory: directory) }
+        func check() -> LoadResult { addingFiles(to: reading, text, directory: directory) }
         return try reading.configuration.map { try context($0, check) } ?? check()
     }
 
-    static func addingFiles(to reading: Reading, _ text: [UInt8], directory: String) -> Reading {
+    static func addingFiles(to reading: LoadResult, _ text: [UInt8], directory: String) -> LoadResult {
         var reading = reading
         var (configuration, _) = parse(text, directory: directory)
         reading.errors += configuration.fileProblems
@@ -99,7 +100,7 @@ extension Configuration {
         var problems: [ConfigurationProblem] = []
         func check(_ file: String?, _ path: String, secret: Bool = false) {
             guard let file else { return }
-            let problem = secret ? SecretFile.problem(of: file) : unreadable(file)
+            let problem = secret ? SecretFile.problem(of: file) : unreadableReason(file)
             if let problem { problems.append(ConfigurationProblem(path: path, line: 0, text: problem)) }
         }
         problems += certificateProblems

@@ -27,7 +27,8 @@ extension Configuration {
             guard let rate = rate(item, section) else { continue }
             if result.contains(where: { $0.period == rate.period && $0.counted == rate.counted }) {
                 section.report.error(
-                    item.path, item.value.place, "\"\(item.text)\" is a second rate for the same period; keep only one")
+                    item.path, item.value.position,
+                    "\"\(item.text)\" is a second rate for the same period; keep only one")
             }
             result.append(rate)
         }
@@ -40,7 +41,7 @@ extension Configuration {
     private func rate(_ item: (text: String, value: JSON5, path: String), _ section: ConfigurationSection) -> Rate? {
         guard let rate = Rate(text: item.text), rate.count <= Configuration.maximumRate else {
             section.report.error(
-                item.path, item.value.place,
+                item.path, item.value.position,
                 "expected \(Configuration.rateExpectation) (per s, m, h, d or 24h), got \"\(item.text)\"")
             return nil
         }

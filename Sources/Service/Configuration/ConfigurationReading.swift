@@ -3,7 +3,7 @@ import Primitives
 
 extension Configuration {
     /// The result of reading a file: its errors and warnings, and the configuration if there are no errors.
-    package struct Reading: Sendable {
+    package struct LoadResult: Sendable {
         package var configuration: Configuration?
         package var errors: [ConfigurationProblem]
         package var warnings: [ConfigurationProblem]
@@ -11,9 +11,9 @@ extension Configuration {
 
     /// Parses and validates the text of a file, whose paths are relative to `directory`. Unlike `load`, it opens none
     /// of the files that the text names.
-    package static func read(_ text: [UInt8], directory: String = "") -> Reading {
+    package static func read(_ text: [UInt8], directory: String = "") -> LoadResult {
         let (configuration, report) = parse(text, directory: directory)
-        return Reading(
+        return LoadResult(
             configuration: report.errors.isEmpty ? configuration : nil, errors: report.errors, warnings: report.warnings
         )
     }
@@ -25,7 +25,7 @@ extension Configuration {
         do throws(JSON5Error) {
             root = try JSON5Reader.read(file: text)
         } catch {
-            report.error("", error.place, error.text)
+            report.error("", error.position, error.text)
             return (configuration, report)
         }
         // Variable expansion is opt-in, because files that do not use it may contain a literal `${`.
@@ -60,7 +60,7 @@ extension Configuration {
         for case (let section, let address?) in others where address.port != 0 {
             if let other = bound.first(where: { $0.address.conflicts(with: address) }) {
                 file.report.error(
-                    "\(section).listen", file.value(section)?.place,
+                    "\(section).listen", file.value(section)?.position,
                     "port \(address.port) is already used by \(other.path); choose another port")
             }
             bound.append(("\(section).listen", address))
@@ -71,5 +71,5 @@ extension Configuration {
 /// Resolves a path in the configuration against the file's directory, not the working directory of the process.
 func resolve(_ path: String, _ directory: String) -> String {
     let path = path.hasPrefix(bytes: "/") || directory.isEmpty ? path : directory + "/" + path
-    return Configuration.drafts[path] ?? path
+    return Configuration.draftFilesByPath[path] ?? path
 }

@@ -21,13 +21,13 @@ extension Configuration {
         }
         for item in archive {
             guard let address = Address(addressOrDomain: item.text), !address.localPart.isEmpty else {
-                section.report.error(item.path, item.value.place, "expected a mail address, got \"\(item.text)\"")
+                section.report.error(item.path, item.value.position, "expected a mail address, got \"\(item.text)\"")
                 continue
             }
             recipients.archive.append(address)
             if !recipients.permits(address) {
                 section.report.error(
-                    item.path, item.value.place,
+                    item.path, item.value.position,
                     "\(address) may receive no mail; add it to recipients.allow, or remove it")
             }
         }
@@ -53,7 +53,7 @@ extension Configuration {
             case .success(let text): readAliases(try JSON5Reader.read(file: text), at: "", report)
             }
         } catch {
-            report.error("", error.place, error.text)
+            report.error("", error.position, error.text)
         }
         return report.errors.map { problem("\(path): \($0)") }
     }
@@ -64,7 +64,7 @@ extension Configuration {
         else { return }
         let expectation = "a mail address, or a domain such as \"@example.com\""
         func report(_ member: JSON5.Member, _ text: String) {
-            section.report.error(section.path(member.key), member.place, text)
+            section.report.error(section.path(member.key), member.position, text)
         }
         func address(_ text: String, in member: JSON5.Member) -> Address? {
             // `*` is valid in an address, but an operator who writes `*@` here expects a pattern, so it is rejected.
@@ -95,7 +95,7 @@ extension Configuration {
     mutating func readAllowedRecipients(_ section: ConfigurationSection) {
         let expectation = "an address, a domain or a pattern such as \"*.example.com\""
         let items = section.strings("allow", expectation)
-        section.warnOfExceptions(in: "allow")
+        section.warnOfNegatedPatterns(in: "allow")
         // An empty list would otherwise allow everyone.
         if items?.isEmpty == true, section.value("redirect") == nil {
             section.error("allow", "expected at least one address or domain; omit the key to allow all recipients")
@@ -104,7 +104,7 @@ extension Configuration {
             if item.text.unicodeScalars.contains(where: {
                 $0.properties.isWhitespace || ",<>".unicodeScalars.contains($0)
             }) {
-                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
             recipients.allowed.append(Glob(item.text.removing(prefix: "@") ?? item.text))
         }

@@ -25,11 +25,11 @@ final class ConfigurationReport {
     var errors: [ConfigurationProblem] = []
     var warnings: [ConfigurationProblem] = []
 
-    func error(_ path: String, _ place: JSON5.Place?, _ text: String) {
+    func error(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
         errors.append(ConfigurationProblem(path: path, line: place?.line ?? 0, text: text))
     }
 
-    func warning(_ path: String, _ place: JSON5.Place?, _ text: String) {
+    func warning(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
         warnings.append(ConfigurationProblem(path: path, line: place?.line ?? 0, text: text))
     }
 }

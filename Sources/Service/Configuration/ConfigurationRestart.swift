@@ -10,7 +10,7 @@ extension Configuration {
     }
 
     /// The keys that differ in the new configuration, but take effect only after a restart.
-    package func changesForNextStart(to new: Configuration) -> [String] {
+    package func changesRequiringRestart(to new: Configuration) -> [String] {
         let paths = Setting.all.filter { $0.setting.needsRestart && $0.setting.differs(self, new) }.map(\.path)
         // `advertise` defaults to `listen`, so a changed `listen` would otherwise be reported twice.
         return cluster.listen == new.cluster.listen ? paths : paths.filter { $0 != "cluster.advertise" }

@@ -37,12 +37,12 @@ extension Configuration {
         package var continues = false
 
         package static func canRemove(_ name: String) -> Bool {
-            isFieldName(name) && !fixedFields.contains(name)
+            isFieldName(name) && !protectedHeaderNames.contains(name)
                 || ["received", "return-path", "dkim-signature", "reply-to"].contains(name)
         }
 
         package static func canAdd(_ name: String, _ value: String) -> Bool {
-            isFieldName(name) && !fixedFields.contains(name.lowercased()) && isOneLine(value)
+            isFieldName(name) && !protectedHeaderNames.contains(name.lowercased()) && isOneLine(value)
         }
 
         /// What the entry changes, in the words that `baton upstreams explain` prints.
@@ -59,7 +59,7 @@ extension Configuration {
         "fromAddress", "continue",
     ]
     /// Fields that `add` and `replace` cannot change: trace and MIME fields, and those with their own keys.
-    private static let fixedFields: Set<String> = [
+    private static let protectedHeaderNames: Set<String> = [
         "received", "return-path", "dkim-signature", "date", "message-id", "mime-version", "content-type",
         "content-transfer-encoding", "from", "reply-to", "bcc", "resent-bcc",
     ]
@@ -70,7 +70,7 @@ extension Configuration {
             else {
                 continue
             }
-            section.warnOfExceptions(in: "user", "sender", "recipientDomain")
+            section.warnOfNegatedPatterns(in: "user", "sender", "recipientDomain")
             var rewrite = Rewrite()
             rewrite.users = (section.strings("user") ?? []).map { Glob($0.text) }
             rewrite.senders = (section.strings("sender") ?? []).map { Glob($0.text.lowercased()) }
@@ -80,7 +80,7 @@ extension Configuration {
                     rewrite.clients.append(range)
                 } else {
                     section.report.error(
-                        item.path, item.value.place,
+                        item.path, item.value.position,
                         "expected an address or range such as \"10.0.3.0/24\", got \"\(item.text)\"")
                 }
             }
@@ -121,7 +121,7 @@ extension Configuration {
             }
             if rewrite.description.isEmpty {
                 file.report.error(
-                    path, value.place,
+                    path, value.position,
                     "changes nothing: expected envelopeSender, from, fromAddress, replyTo, add, replace or remove")
             }
             rewrites.append(rewrite)
@@ -153,7 +153,7 @@ extension Configuration {
     private func isChangeable(_ name: String, _ section: ConfigurationSection, _ key: String) -> Bool {
         if !Self.isFieldName(name) {
             section.error(key, "\"\(name)\" is not a valid header field name")
-        } else if Configuration.fixedFields.contains(name.lowercased()) {
+        } else if Configuration.protectedHeaderNames.contains(name.lowercased()) {
             section.error(
                 key, "\(name) cannot be changed this way; for From and Reply-To, use the keys from and replyTo")
         } else {

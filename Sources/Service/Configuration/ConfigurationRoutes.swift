@@ -34,12 +34,12 @@ extension Configuration {
     }
 
     private func checkRoutes(_ file: ConfigurationSection) {
-        if let last = routes.last, !last.takesAll {
+        if let last = routes.last, !last.matchesAllMail {
             file.warning(
                 "routes",
                 "no catch-all route: unmatched mail may use any upstream; end the list with { upstreams: […] }")
         }
-        if let early = routes.dropLast().firstIndex(where: \.takesAll) {
+        if let early = routes.dropLast().firstIndex(where: \.matchesAllMail) {
             file.warning("routes", "routes[\(early)] matches all mail: the routes after it are never used")
         }
         let marked = routes.count(where: \.hasMessageConditions)
@@ -60,7 +60,7 @@ extension Configuration {
     }
 
     private mutating func readRoute(_ section: ConfigurationSection, hasUsers: Bool) {
-        var route = Route(upstreams: names(section, "upstreams"))
+        var route = Route(upstreams: upstreamNames(section, "upstreams"))
         if section.value("upstreams") == nil {
             section.error("upstreams", "missing: expected a list of upstream names")
         }
@@ -75,17 +75,17 @@ extension Configuration {
                 route.senders.append(item.text.lowercased())
             } else {
                 section.report.error(
-                    item.path, item.value.place,
+                    item.path, item.value.position,
                     "expected a mail address, or \"<>\" for the null sender, got \"\(item.text)\"")
             }
         }
-        readMessageKeys(section, into: &route)
+        readMessageConditions(section, into: &route)
         if !route.users.isEmpty, !hasUsers {
             section.warning(
                 "user", "no listener has authentication, and api.listen is not set: the route never matches")
         }
         route.retry = section.retryWaits()
-        route.lifetime = section.duration("lifetime", in: Configuration.lifetimes)
+        route.lifetime = section.duration("lifetime", in: Configuration.messageLifetimeRange)
         route.window = readWindow(section)
         route.assignedPriority = section.choice("assignPriority", of: Route.Priority.allCases)
         routes.append(route)
@@ -99,17 +99,17 @@ extension Configuration {
                 if item.value.isList {
                     let given = section.strings(in: item.value, at: item.path, Configuration.nameExpectation) ?? []
                     if given.isEmpty {
-                        section.report.error(item.path, item.value.place, "expected at least one upstream name")
+                        section.report.error(item.path, item.value.position, "expected at least one upstream name")
                     }
-                    tiers.append(names(given, section.report))
+                    tiers.append(upstreamNames(given, section.report))
                 } else {
                     section.report.error(
-                        item.path, item.value.place,
-                        "expected a list of names, like the other tiers, got \(item.value.described)")
+                        item.path, item.value.position,
+                        "expected a list of names, like the other tiers, got \(item.value.diagnosticDescription)")
                 }
             }
         } else {
-            tiers = [names(section, "fallback")]
+            tiers = [upstreamNames(section, "fallback")]
         }
         tiers.removeAll(where: \.isEmpty)
         if tiers.count > Configuration.maximumTiers {
@@ -122,8 +122,8 @@ extension Configuration {
         return tiers
     }
 
-    private func readMessageKeys(_ section: ConfigurationSection, into route: inout Route) {
-        section.warnOfExceptions(in: "user")
+    private func readMessageConditions(_ section: ConfigurationSection, into route: inout Route) {
+        section.warnOfNegatedPatterns(in: "user")
         route.users = (section.strings("user", "a user name such as \"shop\" or \"news-*\"") ?? []).map {
             Glob($0.text)
         }
@@ -145,7 +145,7 @@ extension Configuration {
                 route.priorities.append(priority)
             } else {
                 section.report.error(
-                    item.path, item.value.place, "expected \"low\", \"normal\" or \"high\", got \"\(item.text)\"")
+                    item.path, item.value.position, "expected \"low\", \"normal\" or \"high\", got \"\(item.text)\"")
             }
         }
     }
@@ -173,16 +173,16 @@ extension Configuration {
 
     // MARK: Shared
 
-    static let lifetimes = Duration.seconds(10)...Duration.days(60)
+    static let messageLifetimeRange = Duration.seconds(10)...Duration.days(60)
 
     static let nameExpectation = "the name of an upstream"
 
     /// Reads a list of upstream names, and reports those that are not configured.
-    func names(_ section: ConfigurationSection, _ key: String) -> [String] {
-        names(section.strings(key, Configuration.nameExpectation) ?? [], section.report)
+    func upstreamNames(_ section: ConfigurationSection, _ key: String) -> [String] {
+        upstreamNames(section.strings(key, Configuration.nameExpectation) ?? [], section.report)
     }
 
-    private func names(
+    private func upstreamNames(
         _ items: [(text: String, value: JSON5, path: String)], _ report: ConfigurationReport
     ) -> [String] {
         let known = upstreams.map(\.name)
@@ -194,7 +194,7 @@ extension Configuration {
                 let hint =
                     nearest(item.text, of: known).map { "did you mean \"\($0)\"?" }
                     ?? "known: \(known.joined(separator: ", "))"
-                report.error(item.path, item.value.place, "no upstream is named \"\(item.text)\"; \(hint)")
+                report.error(item.path, item.value.position, "no upstream is named \"\(item.text)\"; \(hint)")
             }
         }
         return result

@@ -38,7 +38,8 @@ extension Configuration {
         var listener = Listener(address: address, proxyProtocol: balancers, xclient: proxies)
         readTLS(entry, into: &listener, directory)
         readAuthentication(entry, into: &listener)
-        listener.malformed = entry.choice("malformed", of: ContentCollector.Malformed.allCases) ?? listener.malformed
+        listener.malformed =
+            entry.choice("malformed", of: ContentCollector.MalformedMailPolicy.allCases) ?? listener.malformed
         smtp.listeners.append(listener)
     }
 
@@ -80,7 +81,7 @@ extension Configuration {
 
     /// Lowers `smtp.maximumMessageSize` to the largest size that an upstream accepts. A larger message would bounce,
     /// perhaps to a forged sender, so it is rejected at once instead.
-    mutating func fitMessageSize(_ file: ConfigurationSection) {
+    mutating func capMessageSizeToUpstreams(_ file: ConfigurationSection) {
         let limits = upstreams.compactMap(\.maximumMessageSize)
         guard let largest = limits.max(), limits.count == upstreams.count else { return }
         // Leaves room for the header fields that Baton adds to each message.
@@ -89,7 +90,7 @@ extension Configuration {
         smtp.maximumMessageSize = fitting
         if let given = file.value("smtp")?.member("maximumMessageSize") {
             file.report.warning(
-                "smtp.maximumMessageSize", given.place,
+                "smtp.maximumMessageSize", given.position,
                 "no upstream accepts more than \(largest), so larger mail is rejected"
             )
         }

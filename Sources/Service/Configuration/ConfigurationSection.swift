@@ -7,7 +7,7 @@ import Primitives
 /// Each getter returns nil if the key is missing or its value is invalid, so that the caller keeps its default.
 struct ConfigurationSection {
     let path: String
-    let place: JSON5.Place
+    let position: JSON5.TextPosition
     let report: ConfigurationReport
     /// The object's keys, in the order of the file.
     let keys: [String]
@@ -28,11 +28,11 @@ struct ConfigurationSection {
     /// For an object whose keys the operator chooses, such as user names.
     init?(anyKeysOf value: JSON5, at path: String, _ report: ConfigurationReport) {
         guard case .object(let members) = value.kind else {
-            report.error(path, value.place, "expected an object {…}, got \(value.described)")
+            report.error(path, value.position, "expected an object {…}, got \(value.diagnosticDescription)")
             return nil
         }
         self.path = path
-        self.place = value.place
+        self.position = value.position
         self.report = report
         keys = members.map(\.key)
         self.members = Dictionary(zip(keys, members)) { first, _ in first }
@@ -43,11 +43,11 @@ struct ConfigurationSection {
     func value(_ key: String) -> JSON5? { members[key]?.value }
 
     /// The position of a key, or of the section if the key is missing.
-    func place(of key: String) -> JSON5.Place { members[key]?.place ?? place }
+    func position(of key: String) -> JSON5.TextPosition { members[key]?.position ?? position }
 
-    func error(_ key: String, _ text: String) { report.error(path(key), place(of: key), text) }
+    func error(_ key: String, _ text: String) { report.error(path(key), position(of: key), text) }
 
-    func warning(_ key: String, _ text: String) { report.warning(path(key), place(of: key), text) }
+    func warning(_ key: String, _ text: String) { report.warning(path(key), position(of: key), text) }
 
     func section(_ key: String, keys: [String]) -> ConfigurationSection? {
         value(key).flatMap { ConfigurationSection($0, at: path(key), keys: keys, report) }
@@ -62,7 +62,7 @@ struct ConfigurationSection {
 
     private func string(_ value: JSON5, _ path: String, _ expectation: String) -> String? {
         guard case .string(let text) = value.kind, !text.isEmpty else {
-            report.error(path, value.place, "expected \(expectation), got \(value.described)")
+            report.error(path, value.position, "expected \(expectation), got \(value.diagnosticDescription)")
             return nil
         }
         return text
@@ -72,7 +72,7 @@ struct ConfigurationSection {
     private func read<Value>(_ key: String, _ expectation: String, _ convert: (JSON5.Kind) -> Value?) -> Value? {
         guard let value = value(key) else { return nil }
         if let converted = convert(value.kind) { return converted }
-        report.error(path(key), value.place, "expected \(expectation), got \(value.described)")
+        report.error(path(key), value.position, "expected \(expectation), got \(value.diagnosticDescription)")
         return nil
     }
 
@@ -107,12 +107,14 @@ struct ConfigurationSection {
 
     func duration(_ value: JSON5, at path: String, in range: ClosedRange<Duration>) -> Duration? {
         guard case .string(let text) = value.kind, let duration = Duration(text: text) else {
-            report.error(path, value.place, "expected a duration such as \"30s\" or \"2h\", got \(value.described)")
+            report.error(
+                path, value.position,
+                "expected a duration such as \"30s\" or \"2h\", got \(value.diagnosticDescription)")
             return nil
         }
         guard range.contains(duration) else {
             let bounds = "\(range.lowerBound.short) to \(range.upperBound.short)"
-            report.error(path, value.place, "expected a duration from \(bounds), got \"\(text)\"")
+            report.error(path, value.position, "expected a duration from \(bounds), got \"\(text)\"")
             return nil
         }
         return duration
@@ -133,12 +135,14 @@ struct ConfigurationSection {
         guard case .string(let text) = value.kind, text.hasSuffix(unit),
             let size = ByteCount(text: String(text.dropLast(unit.count)))
         else {
-            report.error(path(key), value.place, "expected a size such as \"50MiB\(unit)\", got \(value.described)")
+            report.error(
+                path(key), value.position,
+                "expected a size such as \"50MiB\(unit)\", got \(value.diagnosticDescription)")
             return nil
         }
         guard range.contains(size) else {
             let bounds = "\(range.lowerBound) to \(range.upperBound)"
-            report.error(path(key), value.place, "expected a size from \(bounds), got \"\(text)\"")
+            report.error(path(key), value.position, "expected a size from \(bounds), got \"\(text)\"")
             return nil
         }
         return size
@@ -181,18 +185,21 @@ struct ConfigurationSection {
     func values<Value>(_ key: String, _ expectation: String, _ parse: (String) -> Value?) -> [Value] {
         (strings(key, expectation) ?? []).compactMap { item in
             if let value = parse(item.text) { return value }
-            report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             return nil
         }
     }
 
     /// Warns of `!pattern` in lists that have no exceptions. It is no error, because released versions accept it.
-    func warnOfExceptions(in keys: String...) {
+    func warnOfNegatedPatterns(in keys: String...) {
         for key in keys {
             guard let value = value(key) else { continue }
             let items = if case .array(let items) = value.kind { items } else { [value] }
             guard let item = items.first(where: { $0.text?.hasPrefix(bytes: "!") == true }) else { continue }
-            warning(key, "\(item.described) excludes nothing: this list has no exceptions; list only what should match")
+            warning(
+                key,
+                "\(item.diagnosticDescription) excludes nothing: this list has no exceptions; list only what should match"
+            )
         }
     }
 
@@ -210,7 +217,7 @@ struct ConfigurationSection {
     ) -> [(text: String, value: JSON5, path: String)]? {
         if case .string(let text) = value.kind, !text.isEmpty { return [(text, value, path)] }
         guard case .array(let items) = value.kind else {
-            report.error(path, value.place, "expected a list […], got \(value.described)")
+            report.error(path, value.position, "expected a list […], got \(value.diagnosticDescription)")
             return nil
         }
         return items.enumerated().compactMap { index, item in

@@ -80,12 +80,12 @@ extension Configuration {
     mutating func readRelayFromCertificates(_ section: ConfigurationSection) {
         let expectation = "a name in a client certificate, \"*\" for any verified certificate, or a SHA-256 fingerprint"
         for item in section.strings("relayFromCertificates", expectation) ?? [] {
-            if let digest = TLSCertificate.digest(item.text) {
+            if let digest = TLSCertificate.parseDigest(item.text) {
                 smtp.relayFromCertificates.digests.insert(digest)
             } else if item.text == "*" || isDomainName(item.text) {
                 smtp.relayFromCertificates.names.insert(item.text.lowercased())
             } else {
-                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
         guard !smtp.relayFromCertificates.isEmpty else { return }
@@ -135,10 +135,10 @@ extension Configuration {
     private func readPins(_ section: ConfigurationSection, into upstream: inout Upstream) {
         let expectation = "the SHA-256 of a public key, in hexadecimal or base64"
         for item in section.strings("publicKeyPins", expectation) ?? [] {
-            if let digest = TLSCertificate.digest(item.text) {
+            if let digest = TLSCertificate.parseDigest(item.text) {
                 upstream.publicKeyPins.insert(digest)
             } else {
-                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
         if !upstream.publicKeyPins.isEmpty, upstream.tls == .off || upstream.tls == .opportunistic {
@@ -163,7 +163,7 @@ extension Configuration {
     var certificateProblems: [ConfigurationProblem] {
         var problems: [ConfigurationProblem] = []
         func check(_ file: String, _ path: String, _ make: () throws(TLSConfigurationError) -> Void) {
-            if let problem = unreadable(file) {
+            if let problem = unreadableReason(file) {
                 return problems.append(ConfigurationProblem(path: path, line: 0, text: problem))
             }
             do throws(TLSConfigurationError) {
@@ -189,7 +189,7 @@ extension Configuration {
         for (index, listener) in smtp.listeners.enumerated() {
             guard let file = listener.clientCAFile else { continue }
             check(file, "smtp.listeners[\(index)].clientCaFile") { () throws(TLSConfigurationError) in
-                _ = try TLSClientCheck(.optional, authorityFile: file)
+                _ = try ClientCertificatePolicy(.optional, authorityFile: file)
             }
         }
         for (index, upstream) in upstreams.enumerated() {

@@ -6,43 +6,45 @@ package struct ConfigurationText: Sendable {
     let key: String
     let value: JSON5
     var children: [ConfigurationText] = []
-    /// White space and comments: `before` the entry, `inside` it ahead of its closing bracket, and `after` it on its last line.
-    var before: ArraySlice<UInt8>, inside: ArraySlice<UInt8> = [], after: ArraySlice<UInt8> = []
+    /// White space and comments: `leadingTrivia` the entry, `innerTrivia` it ahead of its closing bracket, and `trailingTrivia` it on its last line.
+    var leadingTrivia: ArraySlice<UInt8>, innerTrivia: ArraySlice<UInt8> = [], trailingTrivia: ArraySlice<UInt8> = []
     /// The text from the key through the opening bracket, or through the value if it is a scalar.
-    var opening: ArraySlice<UInt8>
-    private var closing: ArraySlice<UInt8> = []
+    var openingText: ArraySlice<UInt8>
+    private var closingText: ArraySlice<UInt8> = []
     private var comma: ArraySlice<UInt8>
 
     package init(_ text: [UInt8]) throws(ConfigurationProblem) {
         do throws(JSON5Error) {
             let root = try JSON5Reader.read(file: text)
-            guard case .object = root.kind else { throw JSON5Error(place: root.place, text: "expected an object {…}") }
+            guard case .object = root.kind else {
+                throw JSON5Error(position: root.position, text: "expected an object {…}")
+            }
             self.init("", root, in: text, from: 0)
-            after = text[root.extent.entry.upperBound...]
+            trailingTrivia = text[root.extent.entry.upperBound...]
         } catch {
-            throw ConfigurationProblem(path: "", line: error.place.line, text: error.text)
+            throw ConfigurationProblem(path: "", line: error.position.line, text: error.text)
         }
     }
 
     private init(_ key: String, _ value: JSON5, in text: [UInt8], from start: Int) {
         let (entry, range) = (value.extent.entry, value.extent.value)
         (self.key, self.value) = (key, value)
-        before = text[start..<entry.lowerBound]
-        opening = text[entry.lowerBound..<range.upperBound]
+        leadingTrivia = text[start..<entry.lowerBound]
+        openingText = text[entry.lowerBound..<range.upperBound]
         comma = text[range.upperBound..<entry.upperBound]
-        after = Self.restOfLine(text[entry.upperBound...])
+        trailingTrivia = Self.restOfLine(text[entry.upperBound...])
         let entries: [(String, JSON5)]
         switch value.kind {
         case .object(let members): entries = members.map { ($0.key, $0.value) }
         case .array(let items): entries = items.map { ("", $0) }
         default: return
         }
-        opening = text[entry.lowerBound..<Self.restOfLine(text[(range.lowerBound + 1)...]).endIndex]
+        openingText = text[entry.lowerBound..<Self.restOfLine(text[(range.lowerBound + 1)...]).endIndex]
         for (key, value) in entries {
-            children.append(Self(key, value, in: text, from: (children.last?.after ?? opening).endIndex))
+            children.append(Self(key, value, in: text, from: (children.last?.trailingTrivia ?? openingText).endIndex))
         }
-        closing = text[range].suffix(1)
-        inside = text[(children.last?.after ?? opening).endIndex..<closing.startIndex]
+        closingText = text[range].suffix(1)
+        innerTrivia = text[(children.last?.trailingTrivia ?? openingText).endIndex..<closingText.startIndex]
     }
 
     /// The white space, `//` comment and line break that end the current line; empty if the line has anything else left.
@@ -60,9 +62,11 @@ package struct ConfigurationText: Sendable {
     }
 
     private func append(to text: inout [UInt8], isLast: Bool) {
-        text += before + opening
+        text += leadingTrivia + openingText
         for (index, child) in children.enumerated() { child.append(to: &text, isLast: index == children.count - 1) }
-        for part in [inside, closing, comma.isEmpty && !isLast ? [UInt8(ascii: ",")] : comma, after] { text += part }
+        for part in [innerTrivia, closingText, comma.isEmpty && !isLast ? [UInt8(ascii: ",")] : comma, trailingTrivia] {
+            text += part
+        }
     }
 
     subscript(key: String) -> Self? { children.first { $0.key == key } }
@@ -84,13 +88,16 @@ package struct ConfigurationText: Sendable {
     private struct Setting: Hashable { let path: String, value: String, isHidden: Bool }
 
     /// The objects whose keys are header fields. Their values may be a provider's token.
-    static let headerObjects: Set = ["defaultHeaders", "header", "add", "replace"]
+    static let headerObjectKeys: Set = ["defaultHeaders", "header", "add", "replace"]
 
     private func settings(at path: String, isHidden: Bool = false) -> [Setting] {
-        let isHidden = isHidden || Self.headerObjects.contains(key) || key == "password"
+        let isHidden = isHidden || Self.headerObjectKeys.contains(key) || key == "password"
         guard isObject || children.contains(where: { !$0.children.isEmpty }) else {
-            let items = children.map(\.value.described).joined(separator: ", ")
-            return [Setting(path: path, value: value.isList ? "[\(items)]" : value.described, isHidden: isHidden)]
+            let items = children.map(\.value.diagnosticDescription).joined(separator: ", ")
+            return [
+                Setting(
+                    path: path, value: value.isList ? "[\(items)]" : value.diagnosticDescription, isHidden: isHidden)
+            ]
         }
         return children.enumerated().flatMap { index, child in
             let step = isObject ? (path.isEmpty ? "" : ".") + child.key : "[\(child["name"]?.string ?? "\(index)")]"

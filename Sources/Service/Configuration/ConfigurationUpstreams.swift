@@ -38,7 +38,7 @@ extension Configuration {
         var upstream = Upstream(name: readName(section), addresses: kind == .mx ? [] : readAddresses(section))
         upstream.kind = kind
         upstream.isAuthoritative = section.boolean("authoritative")
-        readDirect(section, into: &upstream)
+        readDirectDelivery(section, into: &upstream)
         readTLS(section, into: &upstream, directory)
         readLogin(section, into: &upstream, directory)
         upstream.helo = readHelo(section)
@@ -74,7 +74,8 @@ extension Configuration {
             }
             let value = entry?.value("address") ?? item.value
             guard case .string(let address) = value.kind, IPAddress(address) != nil else {
-                section.report.error(item.path, value.place, "expected \(expectation), got \(value.described)")
+                section.report.error(
+                    item.path, value.position, "expected \(expectation), got \(value.diagnosticDescription)")
                 continue
             }
             upstream.sourceAddresses.append(address)
@@ -85,7 +86,7 @@ extension Configuration {
     /// Warns of each relay host that may be the operator's own filter, and that mail could bypass. Must run after `readRoutes`.
     func warnOfUndeclaredGateways(_ file: ConfigurationSection) {
         var choices = routes.map { [$0.upstreams] + $0.fallback }
-        if !routes.contains(where: \.takesAll) { choices.append([upstreams.map(\.name)]) }
+        if !routes.contains(where: \.matchesAllMail) { choices.append([upstreams.map(\.name)]) }
         guard case .array(let items)? = file.value("upstreams")?.kind else { return }
         for (index, upstream) in upstreams.enumerated()
         where upstream.isAuthoritative == nil && upstream.addresses.contains(where: isPrivateHost) {
@@ -93,7 +94,7 @@ extension Configuration {
             let others = choices.flatMap { $0.drop { !$0.contains(upstream.name) }.joined() }
             guard let other = others.first(where: { $0 != upstream.name }) else { continue }
             file.report.warning(
-                "upstreams[\(index)].authoritative", items[index].place,
+                "upstreams[\(index)].authoritative", items[index].position,
                 "not set: mail that \(upstream.name) rejects or delays may leave by \(other); "
                     + "set true if \(upstream.name) filters mail, and false otherwise")
         }
@@ -115,7 +116,7 @@ extension Configuration {
             if let record = try? SPFRecord("v=spf1 \(item.text)"), record.terms.count == 1 {
                 upstream.spf.append(item.text)
             } else {
-                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
     }
@@ -153,7 +154,7 @@ extension Configuration {
             if let parsed = HostPort(text: item.text), parsed.port > 0 {
                 result.append(parsed.description)
             } else {
-                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
         return result

@@ -10,7 +10,7 @@ extension Configuration {
         let keys = ["hours", "days", "timeZone"]
         guard keys.contains(where: { section.value($0) != nil }) else { return nil }
         let hours = section.string("hours") ?? "00:00-24:00"
-        let times = hours.split(separator: "-").map { Configuration.minute(String($0)) }
+        let times = hours.split(separator: "-").map { Configuration.minuteOfDay(String($0)) }
         guard times.count == 2, let opens = times[0], let closes = times[1] else {
             section.error("hours", "expected a time range such as \"08:00-20:00\", got \"\(hours)\"")
             return nil
@@ -19,7 +19,8 @@ extension Configuration {
         for item in section.strings("days") ?? [] {
             guard let found = Configuration.weekdays(item.text) else {
                 section.report.error(
-                    item.path, item.value.place, "expected days such as \"mon-fri\" or \"sat\", got \"\(item.text)\"")
+                    item.path, item.value.position, "expected days such as \"mon-fri\" or \"sat\", got \"\(item.text)\""
+                )
                 continue
             }
             days.formUnion(found)
@@ -39,7 +40,7 @@ extension Configuration {
         return DeliveryWindow(opens: opens % 1440, closes: closes % 1440, days: days, offsets: offsets)
     }
 
-    private static func minute(_ text: String) -> Int? {
+    private static func minuteOfDay(_ text: String) -> Int? {
         let parts = text.split(separator: ":").map { Int($0) }
         guard parts.count == 2, let hour = parts[0], let minute = parts[1], (0...59).contains(minute),
             (0...24).contains(hour), hour * 60 + minute <= 1440

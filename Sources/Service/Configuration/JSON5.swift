@@ -14,12 +14,12 @@ struct JSON5: Sendable {
 
     struct Member: Sendable {
         var key: String
-        var place: Place
+        var position: TextPosition
         var value: JSON5
     }
 
     /// A position in the text. Lines and columns are counted from 1, and columns are in bytes.
-    struct Place: Hashable, Sendable {
+    struct TextPosition: Hashable, Sendable {
         var line: Int
         var column: Int
     }
@@ -32,7 +32,7 @@ struct JSON5: Sendable {
     }
 
     var kind: Kind
-    var place: Place
+    var position: TextPosition
     var extent = Extent()
 
     var isList: Bool {
@@ -48,7 +48,7 @@ struct JSON5: Sendable {
     }
 
     /// The value in words, for an error message of the form 'expected …, got …'.
-    var described: String {
+    var diagnosticDescription: String {
         switch kind {
         case .null: "null"
         case .boolean(let value): value ? "true" : "false"
@@ -61,6 +61,6 @@ struct JSON5: Sendable {
 }
 
 struct JSON5Error: Error, Hashable, Sendable {
-    var place: JSON5.Place
+    var position: JSON5.TextPosition
     var text: String
 }

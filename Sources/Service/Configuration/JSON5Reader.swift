@@ -19,7 +19,7 @@ struct JSON5Reader {
         try reader.skipSpace()
         let value = try reader.readEntry(from: reader.position, depth: 0)
         if let byte = reader.peek {
-            throw reader.error("expected the end of the file after the closing }, got \(reader.name(byte))")
+            throw reader.error("expected the end of the file after the closing }, got \(reader.describe(byte))")
         }
         return value
     }
@@ -28,7 +28,7 @@ struct JSON5Reader {
     static func read(file bytes: [UInt8]) throws(JSON5Error) -> JSON5 {
         do { return try read(bytes) } catch {
             guard !bytes.isEmpty, !bytes.contains(UInt8(ascii: "{")) else { throw error }
-            throw JSON5Error(place: error.place, text: "expected a configuration, which starts with {")
+            throw JSON5Error(position: error.position, text: "expected a configuration, which starts with {")
         }
     }
 
@@ -45,28 +45,28 @@ struct JSON5Reader {
     }
 
     private mutating func readValue(depth: Int) throws(JSON5Error) -> JSON5 {
-        let place = self.place
+        let place = self.textPosition
         guard depth <= JSON5Reader.maximumDepth else { throw error("nested too deeply: at most 64 levels") }
         guard let byte = peek else { throw error("expected a value, got the end of the file") }
         switch byte {
-        case UInt8(ascii: "{"): return JSON5(kind: .object(try readMembers(depth: depth)), place: place)
-        case UInt8(ascii: "["): return JSON5(kind: .array(try readItems(depth: depth)), place: place)
-        case UInt8(ascii: "\""), UInt8(ascii: "'"): return JSON5(kind: .string(try readString()), place: place)
+        case UInt8(ascii: "{"): return JSON5(kind: .object(try readMembers(depth: depth)), position: place)
+        case UInt8(ascii: "["): return JSON5(kind: .array(try readItems(depth: depth)), position: place)
+        case UInt8(ascii: "\""), UInt8(ascii: "'"): return JSON5(kind: .string(try readString()), position: place)
         case UInt8(ascii: "+"), UInt8(ascii: "-"), UInt8(ascii: "."), 0x30...0x39:
-            return JSON5(kind: .number(try readNumber()), place: place)
+            return JSON5(kind: .number(try readNumber()), position: place)
         default: break
         }
         let start = position
         let word = readWord()
         switch word {
-        case "null": return JSON5(kind: .null, place: place)
-        case "true": return JSON5(kind: .boolean(true), place: place)
-        case "false": return JSON5(kind: .boolean(false), place: place)
-        case "Infinity": return JSON5(kind: .number(.infinity), place: place)
-        case "NaN": return JSON5(kind: .number(.nan), place: place)
+        case "null": return JSON5(kind: .null, position: place)
+        case "true": return JSON5(kind: .boolean(true), position: place)
+        case "false": return JSON5(kind: .boolean(false), position: place)
+        case "Infinity": return JSON5(kind: .number(.infinity), position: place)
+        case "NaN": return JSON5(kind: .number(.nan), position: place)
         default:
             position = start
-            if word.isEmpty { throw error("expected a value, got \(name(byte))") }
+            if word.isEmpty { throw error("expected a value, got \(describe(byte))") }
             try rejectTypographicQuote(word)
             throw error("expected a value, got \(word); a string needs quotes: \"\(word)\"")
         }
@@ -86,23 +86,23 @@ struct JSON5Reader {
                 advance()
                 return members
             }
-            let (place, start) = (self.place, position)
+            let (place, start) = (self.textPosition, position)
             let quoted = byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'")
             let key = quoted ? try readString() : readWord()
             try rejectTypographicQuote(quoted ? "" : key)
             guard quoted || !key.isEmpty else {
-                throw error("expected a key or } (for the { in line \(opened)), got \(name(byte))")
+                throw error("expected a key or } (for the { in line \(opened)), got \(describe(byte))")
             }
             if let first = lines.updateValue(place.line, forKey: key) {
-                throw JSON5Error(place: place, text: "duplicate key \(key): first used in line \(first)")
+                throw JSON5Error(position: place, text: "duplicate key \(key): first used in line \(first)")
             }
             try skipSpace()
             guard peek == UInt8(ascii: ":") else {
-                throw error("expected : after \(key), got \(peek.map(name) ?? "the end")")
+                throw error("expected : after \(key), got \(peek.map(describe) ?? "the end")")
             }
             advance()
             try skipSpace()
-            members.append(JSON5.Member(key: key, place: place, value: try readEntry(from: start, depth: depth + 1)))
+            members.append(JSON5.Member(key: key, position: place, value: try readEntry(from: start, depth: depth + 1)))
             try readComma(or: UInt8(ascii: "}"), opened: opened)
         }
     }
@@ -125,12 +125,12 @@ struct JSON5Reader {
     /// Consumes the comma after an item. A closing bracket is also valid there, and is left for the caller.
     private mutating func readComma(or close: UInt8, opened: Int) throws(JSON5Error) {
         guard let byte = peek else {
-            throw error("expected \(name(close)) (opened in line \(opened)), got the end of the file")
+            throw error("expected \(describe(close)) (opened in line \(opened)), got the end of the file")
         }
         if byte == UInt8(ascii: ",") {
             advance()
         } else if byte != close {
-            throw error("expected a comma or \(name(close)) (opened in line \(opened)), got \(name(byte))")
+            throw error("expected a comma or \(describe(close)) (opened in line \(opened)), got \(describe(byte))")
         }
     }
 
@@ -178,7 +178,8 @@ struct JSON5Reader {
             case UInt8(ascii: "\\"): try readEscape(into: &text)
             case 0x0a, 0x0d:
                 throw JSON5Error(
-                    place: .init(line: opened, column: 1), text: "unterminated string: the line has no closing quote")
+                    position: .init(line: opened, column: 1), text: "unterminated string: the line has no closing quote"
+                )
             default: text.append(byte)
             }
         }
@@ -294,9 +295,9 @@ struct JSON5Reader {
         line += 1
         lineStart = position
     }
-    private var place: JSON5.Place { JSON5.Place(line: line, column: position - lineStart + 1) }
-    private func error(_ text: String) -> JSON5Error { JSON5Error(place: place, text: text) }
-    private func name(_ byte: UInt8) -> String {
+    private var textPosition: JSON5.TextPosition { JSON5.TextPosition(line: line, column: position - lineStart + 1) }
+    private func error(_ text: String) -> JSON5Error { JSON5Error(position: textPosition, text: text) }
+    private func describe(_ byte: UInt8) -> String {
         byte > 0x20 && byte < 0x7f ? String(UnicodeScalar(byte)) : "the byte 0x\(String(byte, radix: 16))"
     }
 }

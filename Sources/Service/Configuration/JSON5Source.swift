@@ -31,7 +31,7 @@ struct JSON5Source: Sendable {
     /// Extends a range by the white space that its removal makes needless.
     ///
     /// - Parameter previous: For the last entry of a list or object, the end of the entry before it.
-    func withSpace(_ range: Range<Int>, after previous: Int? = nil) -> Range<Int> {
+    func includingAdjacentWhitespace(_ range: Range<Int>, after previous: Int? = nil) -> Range<Int> {
         let (start, rest) = (startOfBlanks(before: range.lowerBound), bytes[range.upperBound...].drop(while: isBlank))
         if let next = nextLine(after: range.upperBound) {
             return start..<(isFirstInLine(start) ? next : range.upperBound)

@@ -34,13 +34,13 @@ struct Setting: Sendable {
 
     let key: String
     /// The description for the manual and the example, in Markdown.
-    let meaning: String
+    let documentation: String
     var scope = Scope.shared
     var example = Example.active()
     /// The keys of a section.
     var members: [Setting] = []
     /// The valid values, in Markdown.
-    var values = ""
+    var validValues = ""
     /// The property's initial value in JSON5, if it can be written.
     var defaultValue: String?
     /// Describes a default that is not simply `defaultValue`, in Markdown.
@@ -51,7 +51,7 @@ struct Setting: Sendable {
     var read: Reader = { _, _ in }
     var differs: @Sendable (Configuration, Configuration) -> Bool = { _, _ in false }
     /// The text whose checksum the nodes compare; nil if they do not.
-    var comparedText: (@Sendable (Configuration) -> String)?
+    var checksumInput: (@Sendable (Configuration) -> String)?
 }
 
 extension Setting {
@@ -60,14 +60,16 @@ extension Setting {
         _ key: String, _ property: Property<Value>, _ syntax: ValueSyntax<Value>, _ meaning: String,
         default defaultText: String? = nil, example: Example = .active(), scope: Scope = .shared
     ) {
-        self.init(key, property, values: syntax.values, meaning, default: defaultText, example: example, scope: scope) {
+        self.init(
+            key, property, values: syntax.validValues, meaning, default: defaultText, example: example, scope: scope
+        ) {
             configuration, source in
             guard source.value != nil, let value = syntax.read(source) else { return }
             configuration[keyPath: property] = value
         }
         defaultValue = syntax.write(Self.defaults[keyPath: property])
-        comparedText = nil
-        if let text = syntax.comparedText { comparedText = { text($0[keyPath: property]) } }
+        checksumInput = nil
+        if let text = syntax.checksumInput { checksumInput = { text($0[keyPath: property]) } }
     }
 
     /// A key with a reader of its own, which also runs if the key is missing, and sees the settings declared before it.
@@ -76,9 +78,10 @@ extension Setting {
         default defaultText: String? = nil, example: Example, scope: Scope = .shared, read: @escaping Reader
     ) {
         self.init(
-            key: key, meaning: meaning, scope: scope, example: example, values: values, defaultText: defaultText,
+            key: key, documentation: meaning, scope: scope, example: example, validValues: values,
+            defaultText: defaultText,
             read: read, differs: { $0[keyPath: property] != $1[keyPath: property] },
-            comparedText: { canonical($0[keyPath: property]) })
+            checksumInput: { canonical($0[keyPath: property]) })
     }
 
     /// An object with these keys. If the file has it, `check` runs after its keys have been read.
@@ -86,7 +89,7 @@ extension Setting {
         section key: String, _ meaning: String = "", example: Example = .active(), scope: Scope = .shared,
         members: [Setting], check: @escaping Check = { _, _ in }
     ) {
-        self.init(key: key, meaning: meaning, scope: scope, example: example, members: members)
+        self.init(key: key, documentation: meaning, scope: scope, example: example, members: members)
         read = { configuration, source in
             guard let section = source.section.section(key, keys: members.map(\.key)) else { return }
             configuration.read(members, from: section, directory: source.directory)
@@ -129,21 +132,21 @@ extension Setting {
     }
 
     /// Makes a reload also report changes of a second property, such as the content of the file that the key names.
-    func including<Value: Equatable & Sendable>(_ property: Property<Value>) -> Setting {
+    func alsoReportingChanges<Value: Equatable & Sendable>(_ property: Property<Value>) -> Setting {
         var setting = self
         setting.differs = { differs($0, $1) || $0[keyPath: property] != $1[keyPath: property] }
         return setting
     }
 
-    func compared(by text: @escaping @Sendable (Configuration) -> String) -> Setting {
+    func checksummed(by text: @escaping @Sendable (Configuration) -> String) -> Setting {
         var setting = self
-        setting.comparedText = text
+        setting.checksumInput = text
         return setting
     }
 
-    func notCompared() -> Setting {
+    func excludedFromChecksum() -> Setting {
         var setting = self
-        setting.comparedText = nil
+        setting.checksumInput = nil
         return setting
     }
 }

@@ -3,7 +3,9 @@ internal import Platform
 internal import Primitives
 
 extension Configuration {
-    fileprivate static var localPaths: [String] { Setting.all.filter { $0.setting.scope == .local }.map(\.path) }
+    fileprivate static var nodeLocalSettingPaths: [String] {
+        Setting.all.filter { $0.setting.scope == .local }.map(\.path)
+    }
 }
 
 /// Separates node-local settings from those that all nodes share.
@@ -11,10 +13,10 @@ extension Configuration {
 /// Setting paths in this file omit list indices.
 extension ConfigurationText {
     /// Local settings that are never copied to another node.
-    private static let identity = Set(
-        Configuration.localPaths.map { ".\($0)" } + [".upstreams.helo", ".upstreams.sourceAddresses"])
+    private static let nodeIdentityPaths = Set(
+        Configuration.nodeLocalSettingPaths.map { ".\($0)" } + [".upstreams.helo", ".upstreams.sourceAddresses"])
     /// The paths or keys of local settings that are copied only to nodes that lack them.
-    private static let inherited: Set = [
+    private static let settingsCopiedIfMissing: Set = [
         ".cluster.name", ".cluster.peers", ".cluster.secretFiles", ".smtp.listeners.address", ".smtp.certificates",
         ".variables", "listen", "certificateFile", "privateKeyFile",
     ]
@@ -22,7 +24,8 @@ extension ConfigurationText {
     private func path(in parent: String) -> String { key.isEmpty ? parent : "\(parent).\(key)" }
 
     private func isLocal(at path: String) -> Bool {
-        Self.identity.contains(path) || Self.inherited.contains(path) || Self.inherited.contains(key)
+        Self.nodeIdentityPaths.contains(path) || Self.settingsCopiedIfMissing.contains(path)
+            || Self.settingsCopiedIfMissing.contains(key)
     }
 
     package var nodeName: String? { self["node"]?["name"]?.string }
@@ -41,7 +44,7 @@ extension ConfigurationText {
         for _ in 0..<4 {
             var merged = Self.merge(result, other, at: "") ?? result
             // Keep this file's leading and trailing comments, which usually describe the node.
-            (merged.before, merged.after) = (before, after)
+            (merged.leadingTrivia, merged.trailingTrivia) = (leadingTrivia, trailingTrivia)
             if merged.bytes == result.bytes { break }
             result = try Self(merged.bytes)
         }
@@ -52,7 +55,7 @@ extension ConfigurationText {
         guard var result = new ?? own else { return nil }
         let path = result.path(in: parent)
         if result.isLocal(at: path) {
-            return own ?? (identity.contains(path) || result.key == "listen" && !result.isWildcard ? nil : new)
+            return own ?? (nodeIdentityPaths.contains(path) || result.key == "listen" && !result.isWildcard ? nil : new)
         }
         if result.isObject {
             let (owned, given) = (own?.isObject == true ? own?.children ?? [] : [], new?.children ?? [])
@@ -74,7 +77,8 @@ extension ConfigurationText {
         }
         guard let own else { return result }
         let areObjectsOrLists = own.isObject && result.isObject || own.value.isList && result.value.isList
-        for comment in [\Self.before, \.after] + (areObjectsOrLists ? [\.opening, \.inside] : [])
+        for comment in [\Self.leadingTrivia, \.trailingTrivia]
+            + (areObjectsOrLists ? [\.openingText, \.innerTrivia] : [])
         where own[keyPath: comment].contains(0x2f) && !result[keyPath: comment].contains(0x2f) {
             result[keyPath: comment] = own[keyPath: comment]
         }
@@ -109,7 +113,9 @@ extension ConfigurationText {
         return pairs
     }
 
-    private var content: String { "\(key) \(value.described) \(children.map(\.content).joined(separator: ","))" }
+    private var content: String {
+        "\(key) \(value.diagnosticDescription) \(children.map(\.content).joined(separator: ","))"
+    }
     private var address: (before: String, after: String)? { self["address"]?.string?.split(atLast: ":") }
     private var isWildcard: Bool { ["0.0.0.0", "[::]"].contains(string?.split(atLast: ":")?.before) }
 
@@ -145,7 +151,7 @@ extension ConfigurationText {
 
     /// Nil unless the path is a readable regular file of at most 64 MiB. No setting accepts a larger one.
     package static func content(of path: String) -> Data? {
-        guard unreadable(path) == nil, let file = try? OpenFile(path, .read), let size = try? file.size,
+        guard unreadableReason(path) == nil, let file = try? OpenFile(path, .read), let size = try? file.size,
             size <= 64 << 20
         else { return nil }
         return try? Data(file.read(at: 0, count: Int(size)))
@@ -159,6 +165,7 @@ extension ConfigurationText {
         if let string, string != "off", key.hasSuffix("File") || key == "replyRules" {
             return [NamedFile(path: string, isLocal: isLocal(at: path) || path == ".upstreams.tokenFile")]
         }
-        return Self.headerObjects.contains(key) || key == "aliases" ? [] : children.flatMap { $0.namedFiles(in: path) }
+        return Self.headerObjectKeys.contains(key) || key == "aliases"
+            ? [] : children.flatMap { $0.namedFiles(in: path) }
     }
 }

@@ -6,7 +6,7 @@ internal import Routing
 enum TimeZoneFile {
     private static let folder = "/usr/share/zoneinfo"
     /// How many years of future transitions are computed. The configuration is reloaded long before they run out.
-    private static let years = 20
+    private static let precomputedYearCount = 20
 
     /// The zone's current offset and its future ones; nil if there is no such zone.
     static func offsets(of name: String, from now: WallTime) -> [DeliveryWindow.Offset]? {
@@ -28,10 +28,12 @@ enum TimeZoneFile {
         if let rule = ZoneRule(footer.filter { !$0.isNewline }) {
             let last = all.last?.from ?? WallTime(milliseconds: 0)
             let year = max(last, now).civil.year
-            if all.isEmpty || rule.summer == nil {
-                all.append(.init(from: max(last, WallTime(milliseconds: 0)), seconds: rule.standard))
+            if all.isEmpty || rule.daylightOffset == nil {
+                all.append(.init(from: max(last, WallTime(milliseconds: 0)), seconds: rule.standardOffset))
             }
-            all += (year - 1...year + years).flatMap { rule.transitions(in: $0) }.filter { $0.from > last }
+            all += (year - 1...year + precomputedYearCount).flatMap { rule.transitions(in: $0) }.filter {
+                $0.from > last
+            }
         }
         guard let present = all.lastIndex(where: { $0.from <= now }) ?? all.indices.first else { return nil }
         return Array(all[present...])
@@ -81,7 +83,7 @@ enum TimeZoneFile {
 /// The rule for times after the file's last transition, such as `CET-1CEST,M3.5.0,M10.5.0/3` (RFC 9636 §3.3; POSIX,
 /// 'TZ').
 struct ZoneRule {
-    private struct Day {
+    private struct TransitionDate {
         var month: Int
         /// The week of the month, where 5 means the last one.
         var week: Int
@@ -110,39 +112,41 @@ struct ZoneRule {
     }
 
     /// The offset of standard time, in seconds east of UTC.
-    let standard: Int
+    let standardOffset: Int
     /// The offset of daylight saving time; nil if the zone has none.
-    let summer: Int?
-    private var begins: Day?
-    private var ends: Day?
+    let daylightOffset: Int?
+    private var daylightStart: TransitionDate?
+    private var daylightEnd: TransitionDate?
 
     init?(_ text: String) {
         let parts = text.split(separator: ",")
         guard let names = parts.first else { return nil }
         var rest = names
-        guard ZoneRule.dropName(&rest), let standard = ZoneRule.takeOffset(&rest) else { return nil }
-        self.standard = -standard
-        guard ZoneRule.dropName(&rest), parts.count == 3 else {
-            summer = nil
+        guard ZoneRule.skipAbbreviation(&rest), let standard = ZoneRule.takeOffset(&rest) else { return nil }
+        self.standardOffset = -standard
+        guard ZoneRule.skipAbbreviation(&rest), parts.count == 3 else {
+            daylightOffset = nil
             return
         }
-        summer = ZoneRule.takeOffset(&rest).map { -$0 } ?? self.standard + 3600
-        begins = Day(parts[1])
-        ends = Day(parts[2])
+        daylightOffset = ZoneRule.takeOffset(&rest).map { -$0 } ?? self.standardOffset + 3600
+        daylightStart = TransitionDate(parts[1])
+        daylightEnd = TransitionDate(parts[2])
     }
 
     func transitions(in year: Int) -> [DeliveryWindow.Offset] {
-        guard let summer, let begins, let ends, let spring = begins.midnight(in: year),
-            let autumn = ends.midnight(in: year)
+        guard let daylightOffset, let daylightStart, let daylightEnd, let spring = daylightStart.midnight(in: year),
+            let autumn = daylightEnd.midnight(in: year)
         else { return [] }
         return [
-            DeliveryWindow.Offset(from: spring + .seconds(Int64(begins.time - standard)), seconds: summer),
-            DeliveryWindow.Offset(from: autumn + .seconds(Int64(ends.time - summer)), seconds: standard),
+            DeliveryWindow.Offset(
+                from: spring + .seconds(Int64(daylightStart.time - standardOffset)), seconds: daylightOffset),
+            DeliveryWindow.Offset(
+                from: autumn + .seconds(Int64(daylightEnd.time - daylightOffset)), seconds: standardOffset),
         ].sorted { $0.from < $1.from }
     }
 
     /// Skips a zone abbreviation such as `CET` or `<+03>`. Returns false if there is none.
-    private static func dropName(_ text: inout Substring) -> Bool {
+    private static func skipAbbreviation(_ text: inout Substring) -> Bool {
         let before = text.count
         if text.first == "<" {
             text = text.drop { $0 != ">" }.dropFirst()

@@ -22,8 +22,8 @@ package struct User: Hashable, Sendable {
 ///
 ///     { ann: { password: "SCRAM-SHA-256$…", senders: ["ann@example.com", "example.org"], messagesPerHour: 100 } }
 package enum UsersFile {
-    package static let hourlyLimits = 1...1_000_000_000
-    package static let messageSizes = ByteCount.kibibytes(1)...ByteCount.gibibytes(1)
+    package static let hourlyLimitRange = 1...1_000_000_000
+    package static let messageSizeRange = ByteCount.kibibytes(1)...ByteCount.gibibytes(1)
     static let maximumSize = 16 << 20
     private static let maximumUsers = 100_000
     private static let keys = [
@@ -35,15 +35,16 @@ package enum UsersFile {
         do throws(JSON5Error) {
             root = try JSON5Reader.read(file: text)
         } catch {
-            report.error("", error.place, error.text)
+            report.error("", error.position, error.text)
             return [:]
         }
         guard let file = ConfigurationSection(anyKeysOf: root, at: "", report) else { return [:] }
         if file.keys.isEmpty {
-            report.error("", file.place, "no users: expected one entry per user; create one with: baton user hash NAME")
+            report.error(
+                "", file.position, "no users: expected one entry per user; create one with: baton user hash NAME")
         }
         if file.keys.count > maximumUsers {
-            report.error("", file.place, "expected at most \(maximumUsers) users, got \(file.keys.count)")
+            report.error("", file.position, "expected at most \(maximumUsers) users, got \(file.keys.count)")
         }
         var users: [String: User] = [:]
         for name in file.keys.prefix(maximumUsers) {
@@ -88,17 +89,17 @@ package enum UsersFile {
         }
         let expectation = "an address, a domain, or \"*\" for any"
         if section.value("senders") == nil { section.error("senders", "missing: expected \(expectation)") }
-        let senders = section.values("senders", expectation) { isSender($0) ? $0 : nil }
+        let senders = section.values("senders", expectation) { isSenderPattern($0) ? $0 : nil }
         user?.senders += senders
-        user?.limits.messages = section.integer("messagesPerHour", in: hourlyLimits)
-        user?.limits.recipients = section.integer("recipientsPerHour", in: hourlyLimits)
-        user?.maximumMessageSize = section.size("maximumMessageSize", in: messageSizes)
+        user?.limits.messages = section.integer("messagesPerHour", in: hourlyLimitRange)
+        user?.limits.recipients = section.integer("recipientsPerHour", in: hourlyLimitRange)
+        user?.maximumMessageSize = section.size("maximumMessageSize", in: messageSizeRange)
         user?.obeysProviderHeaders = section.boolean("providerHeaders") ?? false
         return user
     }
 
     /// Whether the text is an address or a domain, in which `*` may stand for any part.
-    package static func isSender(_ text: String) -> Bool {
+    package static func isSenderPattern(_ text: String) -> Bool {
         if text == "*" { return true }
         let plain = text.replacing(bytes: "*", with: "x")
         return plain.contains(bytes: "@") ? (try? Address(path: plain.utf8)) != nil : isDomainName(plain)

@@ -4,25 +4,25 @@ import Primitives
 /// A kind of value that a setting can have: how it is read, documented and compared.
 struct ValueSyntax<Value: Sendable>: Sendable {
     /// The valid values, in Markdown.
-    var values: String
+    var validValues: String
     /// Reads a key that is present. Reports an invalid value, and returns nil for it.
     var read: @Sendable (Setting.Source) -> Value?
     /// Writes a default in JSON5; nil if there is none.
     var write: @Sendable (Value) -> String? = { _ in nil }
     /// The text whose checksum the nodes compare; nil for values that may differ between nodes.
-    var comparedText: (@Sendable (Value) -> String)? = { canonical($0) }
+    var checksumInput: (@Sendable (Value) -> String)? = { canonical($0) }
 }
 
 // MARK: - Numbers and units
 
 extension ValueSyntax<Bool> {
-    static var boolean: Self { Self(values: "", read: { $0.section.boolean($0.key) }, write: { "\($0)" }) }
+    static var boolean: Self { Self(validValues: "", read: { $0.section.boolean($0.key) }, write: { "\($0)" }) }
 }
 
 extension ValueSyntax<Int> {
     static func integer(_ range: ClosedRange<Int>) -> Self {
         Self(
-            values: "\(range.lowerBound) to \(range.upperBound)", read: { $0.section.integer($0.key, in: range) },
+            validValues: "\(range.lowerBound) to \(range.upperBound)", read: { $0.section.integer($0.key, in: range) },
             write: { "\($0)" })
     }
 }
@@ -30,20 +30,20 @@ extension ValueSyntax<Int> {
 extension ValueSyntax<Double> {
     static func number(_ range: ClosedRange<Double>) -> Self {
         Self(
-            values: "\(range.lowerBound.written) to \(range.upperBound.written)",
-            read: { $0.section.number($0.key, in: range) }, write: { $0.written })
+            validValues: "\(range.lowerBound.configurationNotation) to \(range.upperBound.configurationNotation)",
+            read: { $0.section.number($0.key, in: range) }, write: { $0.configurationNotation })
     }
 }
 
 extension ValueSyntax<Duration> {
     static func duration(from minimum: Duration, to maximum: Duration) -> Self {
         Self(
-            values: "`\(minimum.written)` to `\(maximum.written)`",
-            read: { $0.section.duration($0.key, in: minimum...maximum) }, write: { quoted($0.written) })
+            validValues: "`\(minimum.configurationNotation)` to `\(maximum.configurationNotation)`",
+            read: { $0.section.duration($0.key, in: minimum...maximum) }, write: { quoted($0.configurationNotation) })
     }
 
     static var lifetime: Self {
-        duration(from: Configuration.lifetimes.lowerBound, to: Configuration.lifetimes.upperBound)
+        duration(from: Configuration.messageLifetimeRange.lowerBound, to: Configuration.messageLifetimeRange.upperBound)
     }
 }
 
@@ -52,24 +52,25 @@ extension ValueSyntax<Duration?> {
     static func durationOrOff(from minimum: Duration, to maximum: Duration, like example: String? = nil) -> Self {
         let duration = ValueSyntax<Duration>.duration(from: minimum, to: maximum)
         return Self(
-            values: "\(duration.values), `off`",
+            validValues: "\(duration.validValues), `off`",
             read: { source in
                 if source.value?.text == "off" { return .some(nil) }
                 if let example, let value = source.value, value.text.flatMap(Duration.init(text:)) == nil {
                     source.section.error(
-                        source.key, "expected \"off\" or a duration such as \"\(example)\", got \(value.described)")
+                        source.key,
+                        "expected \"off\" or a duration such as \"\(example)\", got \(value.diagnosticDescription)")
                     return nil
                 }
                 return duration.read(source).map(Optional.some)
-            }, write: { quoted($0?.written ?? "off") })
+            }, write: { quoted($0?.configurationNotation ?? "off") })
     }
 }
 
 extension ValueSyntax<[Duration]> {
     static var retryWaits: Self {
         Self(
-            values: "up to 64 of `1s` to `7d`", read: { $0.section.retryWaits() },
-            write: { "[\($0.map { quoted($0.written) }.joined(separator: ", "))]" })
+            validValues: "up to 64 of `1s` to `7d`", read: { $0.section.retryWaits() },
+            write: { "[\($0.map { quoted($0.configurationNotation) }.joined(separator: ", "))]" })
     }
 }
 
@@ -78,8 +79,9 @@ extension ValueSyntax<ByteCount> {
         -> Self
     {
         Self(
-            values: "`\(minimum.written)\(unit)` to `\(maximum.written)\(unit)`",
-            read: { $0.section.size($0.key, in: minimum...maximum, per: unit) }, write: { quoted($0.written + unit) })
+            validValues: "`\(minimum.configurationNotation)\(unit)` to `\(maximum.configurationNotation)\(unit)`",
+            read: { $0.section.size($0.key, in: minimum...maximum, per: unit) },
+            write: { quoted($0.configurationNotation + unit) })
     }
 }
 
@@ -88,7 +90,7 @@ extension ValueSyntax<Rate?> {
     static var rateOrOff: Self {
         let expectation = "\"off\" or a rate such as \"300/m\" (per s, m, h or d)"
         return Self(
-            values: "rate, `off`",
+            validValues: "rate, `off`",
             read: { source in
                 guard let text = source.section.string(source.key, expectation) else { return nil }
                 if text == "off" { return .some(nil) }
@@ -106,14 +108,14 @@ extension ValueSyntax<Rate?> {
 extension ValueSyntax<String> {
     /// A string that is not empty.
     static var text: Self {
-        Self(values: "text", read: { $0.section.string($0.key) }, write: { $0.isEmpty ? nil : quoted($0) })
+        Self(validValues: "text", read: { $0.section.string($0.key) }, write: { $0.isEmpty ? nil : quoted($0) })
     }
 
     static func text(
         _ values: String, expecting expectation: String, where isValid: @escaping @Sendable (String) -> Bool
     ) -> Self {
         Self(
-            values: values,
+            validValues: values,
             read: { source in
                 guard let text = source.section.string(source.key) else { return nil }
                 if isValid(text) { return text }
@@ -123,14 +125,16 @@ extension ValueSyntax<String> {
     }
 
     static func emptyOr(_ syntax: Self) -> Self {
-        Self(values: "\(syntax.values), `\"\"`", read: { $0.value?.text == "" ? "" : syntax.read($0) }, write: quoted)
+        Self(
+            validValues: "\(syntax.validValues), `\"\"`", read: { $0.value?.text == "" ? "" : syntax.read($0) },
+            write: quoted)
     }
 
     static func path(_ values: String = "path", expecting expectation: String = "a quoted string") -> Self {
         Self(
-            values: values,
+            validValues: values,
             read: { source in source.section.string(source.key, expectation).map { resolve($0, source.directory) } },
-            write: quoted, comparedText: nil)
+            write: quoted, checksumInput: nil)
     }
 }
 
@@ -140,14 +144,14 @@ extension ValueSyntax<String?> {
 
 extension ValueSyntax<HostPort?> {
     static var listenAddress: Self {
-        .optional(.init(values: "address and port", read: { $0.section.hostPort($0.key) }, comparedText: nil))
+        .optional(.init(validValues: "address and port", read: { $0.section.hostPort($0.key) }, checksumInput: nil))
     }
 }
 
 extension ValueSyntax where Value: RawRepresentable<String> {
     static func choice(_ cases: [Value]) -> Self {
         Self(
-            values: cases.map { "`\($0.rawValue)`" }.joined(separator: ", "),
+            validValues: cases.map { "`\($0.rawValue)`" }.joined(separator: ", "),
             read: { $0.section.choice($0.key, of: cases) }, write: { quoted($0.rawValue) })
     }
 
@@ -160,9 +164,10 @@ extension ValueSyntax {
     /// For a property that is nil unless the key is set.
     static func optional<Wrapped>(_ wrapped: ValueSyntax<Wrapped>) -> Self where Value == Wrapped? {
         var syntax = Self(
-            values: wrapped.values, read: { wrapped.read($0).map(Optional.some) }, write: { $0.flatMap(wrapped.write) },
-            comparedText: nil)
-        if let text = wrapped.comparedText { syntax.comparedText = { $0.map(text) ?? "" } }
+            validValues: wrapped.validValues, read: { wrapped.read($0).map(Optional.some) },
+            write: { $0.flatMap(wrapped.write) },
+            checksumInput: nil)
+        if let text = wrapped.checksumInput { syntax.checksumInput = { $0.map(text) ?? "" } }
         return syntax
     }
 
@@ -171,8 +176,8 @@ extension ValueSyntax {
         _ values: String, expecting expectation: String, parse: @escaping @Sendable (String) -> Item?
     ) -> Self where Value == [Item] {
         Self(
-            values: values, read: { $0.section.values($0.key, expectation, parse) },
-            comparedText: { canonical(unordered: $0) })
+            validValues: values, read: { $0.section.values($0.key, expectation, parse) },
+            checksumInput: { canonical(unordered: $0) })
     }
 }
 
@@ -185,7 +190,7 @@ extension ValueSyntax<[AddressRange]> {
 extension ValueSyntax<Set<String>> {
     static var userNames: Self {
         Self(
-            values: "names of API keys and users",
+            validValues: "names of API keys and users",
             read: { Set($0.section.values($0.key, "the name of an API key or a user") { $0 }) })
     }
 }
@@ -195,18 +200,18 @@ extension ValueSyntax<Set<String>> {
 private func quoted(_ text: String) -> String { "\"\(text)\"" }
 
 extension Double {
-    fileprivate var written: String { Int(exactly: self).map { "\($0)" } ?? "\(self)" }
+    fileprivate var configurationNotation: String { Int(exactly: self).map { "\($0)" } ?? "\(self)" }
 }
 
 extension Duration {
-    fileprivate var written: String {
+    fileprivate var configurationNotation: String {
         let units: KeyValuePairs = ["d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1]
         return inLargestUnit(Int(nanoseconds / 1_000_000), of: units) ?? "0s"
     }
 }
 
 extension ByteCount {
-    fileprivate var written: String {
+    fileprivate var configurationNotation: String {
         inLargestUnit(Int(bytes), of: ["TiB": 1 << 40, "GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10]) ?? "\(bytes)B"
     }
 }

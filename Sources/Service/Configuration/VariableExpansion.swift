@@ -6,11 +6,11 @@ struct VariableExpansion {
     let report: ConfigurationReport
     let lookUp: (String) -> String?
     /// How many more bytes may be inserted.
-    var room = 1 << 20
+    var remainingByteBudget = 1 << 20
 
     mutating func expand(_ value: inout JSON5, at path: String = "") {
         switch value.kind {
-        case .string(let text): value.kind = .string(expanded(text, path, value.place))
+        case .string(let text): value.kind = .string(expanded(text, path, value.position))
         case .array(var items):
             for index in items.indices { expand(&items[index], at: "\(path)[\(index)]") }
             value.kind = .array(items)
@@ -23,7 +23,7 @@ struct VariableExpansion {
         }
     }
 
-    private mutating func expanded(_ text: String, _ path: String, _ place: JSON5.Place) -> String {
+    private mutating func expanded(_ text: String, _ path: String, _ place: JSON5.TextPosition) -> String {
         func failing(_ reason: String) -> String {
             report.error(path, place, reason)
             return text
@@ -44,8 +44,10 @@ struct VariableExpansion {
                 return failing(
                     "the environment variable \(name) is unset or empty; set it, or write ${\(name):-default}")
             }
-            room -= value.utf8.count
-            guard room >= 0 else { return failing("variables add more than 1 MiB to the file; shorten \(name)") }
+            remainingByteBudget -= value.utf8.count
+            guard remainingByteBudget >= 0 else {
+                return failing("variables add more than 1 MiB to the file; shorten \(name)")
+            }
             result += value + rest
         }
         return result

@@ -4,16 +4,16 @@ package import Primitives
 /// on the list (`store.md`, 'Claims'). It does no I/O: the caller performs `step` and passes the outcome to `advance`.
 package struct BroadcastLaunch<Failure: Error>: Sendable {
     /// Another broadcast to the same list, as this node's store describes it.
-    package struct Other: Sendable {
+    package struct OtherBroadcast: Sendable {
         package let id: JournalID
         let status: BroadcastStatus
         /// The request's error if this broadcast turns out to have queued mail.
-        let conflict: Failure
+        let conflictError: Failure
 
-        package init(_ id: JournalID, _ status: BroadcastStatus, conflict: Failure) {
+        package init(_ id: JournalID, _ status: BroadcastStatus, conflictError: Failure) {
             self.id = id
             self.status = status
-            self.conflict = conflict
+            self.conflictError = conflictError
         }
     }
 
@@ -25,7 +25,7 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
         /// Write the broadcast's cancellation to a majority.
         case cancelAbandoned(JournalID), confirmCancellation(JournalID)
         /// The outcome is `status`.
-        case readStatus(of: Other, after: Duration, attempt: Int)
+        case readStatus(of: OtherBroadcast, after: Duration, attempt: Int)
         /// Fail if the request is a duplicate.
         case check(includingUnstarted: Bool)
         /// Write the new broadcast to a majority.
@@ -38,7 +38,7 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
 
     package enum Outcome: Sendable {
         case done
-        case found([Other])
+        case found([OtherBroadcast])
         case status(BroadcastStatus?)
         /// No majority has confirmed a write, which may still take effect.
         case unconfirmed(Failure)
@@ -46,8 +46,8 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
     }
 
     /// A cancelled broadcast gets 5 s to publish its final count.
-    private static var maximumReads: Int { 50 }
-    private static var readInterval: Duration { .milliseconds(100) }
+    private static var maximumStatusReads: Int { 50 }
+    private static var statusReadInterval: Duration { .milliseconds(100) }
 
     private var steps: [Step]
     private var isStored = false
@@ -84,22 +84,22 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
         case (.listUnfinished, .found(let others)):
             // Their nodes died while starting them, and a retry must not be rejected as their duplicate.
             let abandoned = others.filter { !$0.status.isStarted && !$0.status.isCancelled }
-            steps = abandoned.flatMap { [.cancelAbandoned($0.id)] + verification(of: $0) } + steps
+            steps = abandoned.flatMap { [.cancelAbandoned($0.id)] + verificationSteps(of: $0) } + steps
         case (.recheck, .found(let others)):
             // The published count lags behind the journal, and the owner may not know of the cancellation yet.
             let unfinished = others.filter { $0.status.finalCount == nil }
-            steps = unfinished.flatMap { [.confirmCancellation($0.id)] + verification(of: $0) } + steps
+            steps = unfinished.flatMap { [.confirmCancellation($0.id)] + verificationSteps(of: $0) } + steps
         case (.readStatus(let other, _, let attempt), .status(let status)):
             guard let status, status.isStarted, status.finalCount != 0 else { return }
-            guard status.finalCount == nil, attempt < Self.maximumReads else { return fail(other.conflict) }
-            steps.insert(.readStatus(of: other, after: Self.readInterval, attempt: attempt + 1), at: 0)
+            guard status.finalCount == nil, attempt < Self.maximumStatusReads else { return fail(other.conflictError) }
+            steps.insert(.readStatus(of: other, after: Self.statusReadInterval, attempt: attempt + 1), at: 0)
         case (_, .done): break
         case (let step, _): preconditionFailure("\(outcome) is no outcome of \(step)")
         }
     }
 
     /// The steps that verify that a cancelled broadcast has queued no mail, and never will. See `StartAnnouncement`.
-    private func verification(of other: Other) -> [Step] {
+    private func verificationSteps(of other: OtherBroadcast) -> [Step] {
         [.catchUp, .readStatus(of: other, after: .zero, attempt: 1)]
     }
 

@@ -36,17 +36,17 @@ package struct HistoryCopying: Sendable {
     }
 
     /// The most segments per request. The source node finds their rows in one pass over its file.
-    private static let segmentsPerPass = 64
+    private static let segmentsPerRequest = 64
     /// Missing notes get this long to arrive through the event log before they trigger a copy.
-    private static let noteDelay = Duration.seconds(5)
+    private static let noteGracePeriod = Duration.seconds(5)
 
     /// The days that had enough copies, and need no comparison until their state changes. The key is whether all nodes took part in
     /// the round, so that a peer's restart does not discard the results.
-    private var settled: [Bool: [Int: HistorySurvey.DayState]] = [:]
-    /// Each day's `CopyPlan.notes` from an earlier plan, and when that plan was made.
-    private var notes: [Int: (counts: [String: Int], since: Instant)] = [:]
+    private var fullyReplicatedDays: [Bool: [Int: ClusterHistoryOverview.DayState]] = [:]
+    /// Each day's `CopyPlan.highestNoteCounts` from an earlier plan, and when that plan was made.
+    private var earlierNoteCountsByDay: [Int: (counts: [String: Int], since: Instant)] = [:]
 
-    private var survey: HistorySurvey?
+    private var clusterOverview: ClusterHistoryOverview?
     private var uncomparedDays: ArraySlice<Int> = []
     private var transfers: [Transfer] = []
     /// The totals of the segments whose rows are being copied.
@@ -63,13 +63,13 @@ package struct HistoryCopying: Sendable {
     /// The number of days of which this round has yet to request segments.
     package var daysLeft: Int { Set(transfers.map(\.day)).count }
 
-    package mutating func beginRound(_ survey: HistorySurvey, quarantined: [QuarantinedFile], today: Int) {
+    package mutating func beginRound(_ survey: ClusterHistoryOverview, quarantined: [QuarantinedFile], today: Int) {
         let days = survey.days(today: today)
-        let unchanged = settled[survey.hasAllNodes, default: [:]].filter { day, state in
+        let unchanged = fullyReplicatedDays[survey.hasAllNodes, default: [:]].filter { day, state in
             days.contains(day) && state == survey.state(of: day)
         }
-        self.survey = survey
-        settled[survey.hasAllNodes] = unchanged
+        self.clusterOverview = survey
+        fullyReplicatedDays[survey.hasAllNodes] = unchanged
         uncomparedDays = days.filter { unchanged[$0] == nil }[...]
         replaceableFiles = quarantined.filter(survey.canReplace)[...]
         transfers = []
@@ -79,11 +79,11 @@ package struct HistoryCopying: Sendable {
     }
 
     package mutating func advance(_ outcome: Outcome, at now: Instant) {
-        guard let survey, let completed = step else { preconditionFailure("no round is running") }
+        guard let clusterOverview, let completed = step else { preconditionFailure("no round is running") }
         switch (completed, outcome) {
         case (.listSegments(let day, _), .segments(let segments)):
-            plan(day, segments, survey, at: now)
-            step = takeNextStep(survey)
+            planTransfers(day, segments, clusterOverview, at: now)
+            step = takeNextStep(clusterOverview)
         case (.fetchTotals(var transfer), .totals(let totals)):
             // Totals are read before the rows and stored after them, so that they never count a row that is missing.
             pendingTotals = totals
@@ -99,40 +99,41 @@ package struct HistoryCopying: Sendable {
         case (.storeTotals, .done):
             pendingTotals = []
             hasCopied = true
-            step = takeNextStep(survey)
-        case (.exchangeErasures, .done), (.markReplaced, .done): step = takeNextStep(survey)
+            step = takeNextStep(clusterOverview)
+        case (.exchangeErasures, .done), (.markReplaced, .done): step = takeNextStep(clusterOverview)
         default: preconditionFailure("\(outcome) is no outcome of \(completed)")
         }
     }
 
-    private mutating func takeNextStep(_ survey: HistorySurvey) -> Step? {
+    private mutating func takeNextStep(_ survey: ClusterHistoryOverview) -> Step? {
         if let day = uncomparedDays.popFirst() {
             return .listSegments(day: day, nodes: [survey.localNode] + survey.peers(having: day))
         }
         if var transfer = transfers.first {
-            transfer.journals = Array(transfer.journals.prefix(HistoryCopying.segmentsPerPass))
+            transfer.journals = Array(transfer.journals.prefix(HistoryCopying.segmentsPerRequest))
             return .fetchTotals(transfer)
         }
         return hasCopied ? nil : replaceableFiles.popFirst().map(Step.markReplaced)
     }
 
-    private mutating func plan(
-        _ day: Int, _ segments: [String: [String: MailHistory.Position]], _ survey: HistorySurvey, at now: Instant
+    private mutating func planTransfers(
+        _ day: Int, _ segments: [String: [String: MailHistory.Position]], _ survey: ClusterHistoryOverview,
+        at now: Instant
     ) {
         let inventories = survey.overviews.map { node, overview in
-            CopyPlan.Inventory(node: node, segments: segments[node] ?? [:], reading: overview.reading)
+            CopyPlan.Inventory(node: node, segments: segments[node] ?? [:], framesReadByJournal: overview.reading)
         }
-        let areNotesDue = notes[day].map { now - $0.since > HistoryCopying.noteDelay } ?? true
+        let areNotesDue = earlierNoteCountsByDay[day].map { now - $0.since > HistoryCopying.noteGracePeriod } ?? true
         let plan = CopyPlan(
-            day: day, me: survey.localNode, inventories: inventories, copies: survey.copies,
-            earlierNotes: areNotesDue ? notes[day]?.counts ?? [:] : [:])
-        if plan.notes.isEmpty {
-            notes[day] = nil
+            day: day, me: survey.localNode, inventories: inventories, copies: survey.requiredCopyCount,
+            earlierNotes: areNotesDue ? earlierNoteCountsByDay[day]?.counts ?? [:] : [:])
+        if plan.highestNoteCounts.isEmpty {
+            earlierNoteCountsByDay[day] = nil
         } else if areNotesDue {
-            notes[day] = (plan.notes, now)
+            earlierNoteCountsByDay[day] = (plan.highestNoteCounts, now)
         }
-        if plan.isSettled { settled[survey.hasAllNodes]?[day] = survey.state(of: day) }
-        transfers += plan.wanted.sorted { $0.key < $1.key }.map {
+        if plan.isFullyReplicated { fullyReplicatedDays[survey.hasAllNodes]?[day] = survey.state(of: day) }
+        transfers += plan.journalsToCopyBySource.sorted { $0.key < $1.key }.map {
             Transfer(day: day, source: $0.key, journals: $0.value)
         }
     }

@@ -35,7 +35,7 @@ package struct RequestClaims: Sendable {
     }
 
     package enum Action: Sendable {
-        /// Send the message, then call `count` with the response, or with nil after `voteTimeout`.
+        /// Send the message, then call `recordVote` with the response, or with nil after `voteTimeout`.
         case requestVote(RequestClaimMessage, from: ReplicaID)
         case sendRelease(RequestClaimMessage, to: ReplicaID)
         /// Call `acquire` again.
@@ -48,7 +48,7 @@ package struct RequestClaims: Sendable {
         var token: UInt64
         /// The peer process that holds the grant; nil if this process holds it.
         var holder: (disk: ReplicaID, incarnation: UInt64?)?
-        var until: Instant
+        var expiresAt: Instant
 
         func isHolderAlive(_ peers: some PeerLiveness) -> Bool {
             guard let (disk, incarnation) = holder else { return true }
@@ -60,13 +60,13 @@ package struct RequestClaims: Sendable {
     private struct Ballot {
         let request: Request
         var requestClaim: RequestClaim
-        var missingGrants: Int
-        var pendingVotes: Int
+        var missingGrantCount: Int
+        var pendingVoteCount: Int
     }
 
     package static let voteTimeout = Duration.seconds(2)
     /// A grant expires after this time, in case its release message was lost.
-    private static let lifetime = Duration.seconds(60)
+    private static let grantLifetime = Duration.seconds(60)
     private static let retryPeriod = Duration.seconds(10)
 
     private var random: SeededRandom
@@ -89,21 +89,21 @@ package struct RequestClaims: Sendable {
         let needed = request.voters == nil ? min(peers.clusterSize / 2, voters.count) : voters.count
         guard needed > 0 else { return [.finish(request, claim)] }
         ballots[claim.token] = Ballot(
-            request: request, requestClaim: claim, missingGrants: needed, pendingVotes: voters.count)
+            request: request, requestClaim: claim, missingGrantCount: needed, pendingVoteCount: voters.count)
         return voters.map { .requestVote(message, from: $0) }
     }
 
     /// Decides as soon as enough peers have granted the claim, so that a stalled one delays nothing.
-    package mutating func count(_ vote: RequestClaimVote?, on message: RequestClaimMessage) -> [Action] {
+    package mutating func recordVote(_ vote: RequestClaimVote?, on message: RequestClaimMessage) -> [Action] {
         guard var ballot = ballots.removeValue(forKey: message.token) else { return [] }
-        ballot.pendingVotes -= 1
-        if vote?.isGranted == true { ballot.missingGrants -= 1 }
-        if let entry = vote?.stored { ballot.requestClaim.response = StoredResponse(entry) }
-        if ballot.missingGrants > 0, ballot.pendingVotes > 0 {
+        ballot.pendingVoteCount -= 1
+        if vote?.isGranted == true { ballot.missingGrantCount -= 1 }
+        if let entry = vote?.storedResponse { ballot.requestClaim.response = StoredResponse(entry) }
+        if ballot.missingGrantCount > 0, ballot.pendingVoteCount > 0 {
             ballots[message.token] = ballot
             return []
         }
-        if ballot.missingGrants == 0 || ballot.requestClaim.response != nil {
+        if ballot.missingGrantCount == 0 || ballot.requestClaim.response != nil {
             return [.finish(ballot.request, ballot.requestClaim)]
         }
         return release(ballot.requestClaim) + [backOff(ballot.request)]
@@ -127,15 +127,15 @@ package struct RequestClaims: Sendable {
         _ message: RequestClaimMessage, to peer: ReplicaID?, _ peers: some PeerLiveness, at now: Instant
     ) -> Bool {
         if now >= nextSweep {
-            grants = grants.filter { now < $0.value.until }
-            nextSweep = now + RequestClaims.lifetime
+            grants = grants.filter { now < $0.value.expiresAt }
+            nextSweep = now + RequestClaims.grantLifetime
         }
-        if let grant = grants[message.name], now < grant.until, grant.isHolderAlive(peers) {
+        if let grant = grants[message.name], now < grant.expiresAt, grant.isHolderAlive(peers) {
             return grant.token == message.token
         }
         grants[message.name] = Grant(
             token: message.token, holder: peer.map { ($0, peers.incarnation(of: $0)) },
-            until: now + RequestClaims.lifetime)
+            expiresAt: now + RequestClaims.grantLifetime)
         return true
     }
 

@@ -7,19 +7,19 @@ struct LogFormatter: Sendable {
     let node: String
     let level: LogWriter.Level
     /// Whether lines carry their priority for systemd's journal.
-    let isJournal: Bool
+    let isSystemdJournal: Bool
 
     func append(_ entry: LogWriter.Entry, to text: inout LogText) {
         switch entry {
         case .nodeEvent(let logEvent, let wall):
             guard level <= logEvent.level else { return }
-            if isJournal { text.prefix(SystemdJournal.prefix(for: logEvent.level)) }
+            if isSystemdJournal { text.appendLinePrefix(SystemdJournal.prefix(for: logEvent.level)) }
             append(logEvent, wall, to: &text)
         case .refused(let rejection, let wall):
             if level <= .info { append(rejection, wall, to: &text) }
         case .event(let event, let severity, let fields, let wall):
             guard level <= severity else { return }
-            if isJournal { text.prefix(SystemdJournal.prefix(for: severity)) }
+            if isSystemdJournal { text.appendLinePrefix(SystemdJournal.prefix(for: severity)) }
             text.begin(event, at: wall)
             if severity > .info { text.add("level", "\(severity)") }
             for field in fields { text.add(field.key, field.value) }
@@ -77,7 +77,7 @@ struct LogFormatter: Sendable {
         text.add("message_id", accepted.messageIDField)
         text.add("size", Int(clamping: accepted.size))
         text.add("recipients", accepted.recipients)
-        if let concerns = accepted.concerns { text.add("concerns", concerns.ulid) }
+        if let concerns = accepted.originalMessageID { text.add("concerns", concerns.ulid) }
         text.add("node", node)
         text.add("ms", thousandths: took.nanoseconds / 1000)
         text.end()

@@ -30,14 +30,14 @@ package final class LogWriter: Sendable {
     }
 
     /// How many entries may be queued while the log's consumer is not reading. Further entries are dropped.
-    private static let limit = 200_000
+    private static let maximumQueuedEntries = 200_000
     /// Formatted text is flushed when it reaches this many bytes.
-    private static let written = 256 << 10
+    private static let flushThresholdBytes = 256 << 10
     /// Microseconds to sleep after a batch, so that a burst of lines needs only one wake-up and one write.
     private static let batchPauseMicroseconds: UInt32 = 5000
 
     private let settings: LogSettings
-    private let inbox = Mailbox<Entry>(limit: LogWriter.limit)
+    private let inbox = Mailbox<Entry>(limit: LogWriter.maximumQueuedEntries)
     private let writing = WriteInProgress()
     private let thread: SystemThread
 
@@ -45,7 +45,7 @@ package final class LogWriter: Sendable {
         let settings = LogSettings(level, format)
         self.settings = settings
         let (inbox, writing) = (inbox, writing)
-        let isJournal = SystemdJournal.reads(descriptor)
+        let isJournal = SystemdJournal.isJournalStream(descriptor)
         thread = SystemThread("log") {
             var batch: [Entry] = []
             var text = LogText(format)
@@ -54,12 +54,12 @@ package final class LogWriter: Sendable {
                 if dropped > 0 {
                     batch.append(.event("log-dropped", .error, [.init("lines", String(dropped))], Clock.wall()))
                 }
-                let (level, format) = settings.now
+                let (level, format) = settings.current
                 if format != text.format { text = LogText(format) }
-                let formatter = LogFormatter(node: node, level: level, isJournal: isJournal)
+                let formatter = LogFormatter(node: node, level: level, isSystemdJournal: isJournal)
                 for index in batch.indices {
                     formatter.append(batch[index], to: &text)
-                    guard text.size >= LogWriter.written || index == batch.count - 1 else { continue }
+                    guard text.size >= LogWriter.flushThresholdBytes || index == batch.count - 1 else { continue }
                     writing.since.withLock { $0 = Clock.instant() }
                     text.withBytes { writeAll($0, to: descriptor) }
                     writing.since.withLock { $0 = nil }
@@ -76,7 +76,7 @@ package final class LogWriter: Sendable {
     package func reload(_ log: Configuration.Log) { settings.set(Level(log.level), log.format) }
 
     package func log(_ event: StaticString, _ level: Level = .info, _ fields: [Field] = []) {
-        guard level >= settings.now.level else { return }
+        guard level >= settings.current.level else { return }
         inbox.put(.event(event, level, fields, Clock.wall()))
     }
 
@@ -101,7 +101,7 @@ private final class LogSettings: Sendable {
 
     init(_ level: LogWriter.Level, _ format: LogText.Format) { state = Mutex((level, format)) }
 
-    var now: (level: LogWriter.Level, format: LogText.Format) { state.withLock { $0 } }
+    var current: (level: LogWriter.Level, format: LogText.Format) { state.withLock { $0 } }
 
     func set(_ level: LogWriter.Level, _ format: LogText.Format) { state.withLock { $0 = (level, format) } }
 }

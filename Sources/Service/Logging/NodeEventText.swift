@@ -151,7 +151,8 @@ extension MailRule {
         var upstream = ""
         if case .redirect(let name) = action { upstream = name }
         return [
-            .init("mail", subject.words), .init("action", action.word), .init("upstream", upstream), .init("by", by),
+            .init("mail", subject.descriptionPhrase), .init("action", action.keyword), .init("upstream", upstream),
+            .init("by", by),
             .init("until", until?.rfc3339 ?? "-"), .init("reason", reason),
         ]
     }

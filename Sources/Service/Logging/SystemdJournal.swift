@@ -4,7 +4,7 @@ internal import Glibc
 package enum SystemdJournal {
     /// Whether the descriptor is connected to the journal. JOURNAL_STREAM is inherited even if output is redirected, so its
     /// device and inode are compared with the descriptor's (systemd.exec(5)).
-    package static func reads(_ descriptor: CInt) -> Bool {
+    package static func isJournalStream(_ descriptor: CInt) -> Bool {
         var status = stat()
         guard let stream = getenv("JOURNAL_STREAM"), fstat(descriptor, &status) == 0 else { return false }
         return String(cString: stream) == "\(status.st_dev):\(status.st_ino)"

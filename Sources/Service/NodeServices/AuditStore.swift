@@ -11,7 +11,7 @@ package final class AuditStore: Sendable {
     private let log: LogWriter
 
     package init(path: String, log: LogWriter, store: @escaping @Sendable () -> Store? = { nil }) {
-        legacy = LegacyFile(AuditFile(path: path), thread: "audit", successor: store)
+        legacy = LegacyFile(AuditFile(path: path), thread: "audit", replacementStore: store)
         self.log = log
     }
 
@@ -31,8 +31,8 @@ package final class AuditStore: Sendable {
     }
 
     /// Whether a majority of the nodes has stored all entries of this node in time. Always false before cluster version 3.
-    package func confirm(within timeout: Duration) async -> Bool {
-        await legacy.store?.confirm(within: timeout) ?? false
+    package func awaitMajority(within timeout: Duration) async -> Bool {
+        await legacy.store?.waitForMajority(within: timeout) ?? false
     }
 
     package func find(_ query: AuditLog.Query) async -> Result<[AuditEntry], DatabaseError> {
@@ -68,7 +68,7 @@ package final class AuditStore: Sendable {
 
 extension Result where Failure == DatabaseError {
     /// The value, or an error response for an audit log that cannot be read.
-    package func fromAudit() throws(ServiceError) -> Success {
+    package func unwrapAuditRead() throws(ServiceError) -> Success {
         try mapError { ServiceError("cannot read the audit log: \($0)", .failed) }.get()
     }
 }

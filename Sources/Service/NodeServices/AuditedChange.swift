@@ -11,9 +11,9 @@ package struct AuditedChange: Sendable {
     /// For a route that serves several commands, the word to append to its audit action, such as `retry` in `queue retry`.
     package var verb: String?
     /// The ids of the affected messages, unless `subject` names them all.
-    package var messages: [String] = []
+    package var messageIDs: [String] = []
 
-    package static let shownNames = 3
+    package static let maximumListedNames = 3
 
     package init(_ subject: String, count: Int? = nil, verb: String? = nil) {
         self.subject = subject
@@ -21,10 +21,10 @@ package struct AuditedChange: Sendable {
         self.verb = verb
     }
 
-    package init(listing names: [String]) { self.init(AuditedChange.list(names), count: names.count) }
+    package init(listing names: [String]) { self.init(AuditedChange.abbreviatedList(names), count: names.count) }
 
-    package static func list(_ names: [String], of total: Int? = nil) -> String {
-        let shown = names.prefix(shownNames)
+    package static func abbreviatedList(_ names: [String], of total: Int? = nil) -> String {
+        let shown = names.prefix(maximumListedNames)
         let rest = (total ?? names.count) - shown.count
         return shown.joined(separator: ", ") + (rest > 0 ? " and \(rest) more" : "")
     }
@@ -33,7 +33,7 @@ package struct AuditedChange: Sendable {
 extension NodeServices {
     /// Records a change after it was made, on a majority of the nodes if possible.
     package func audit(_ change: AuditedChange, by caller: Caller, waitsForMajority: Bool = true) async {
-        Ensure.current?.markChanged()
+        EnsureMode.current?.markChanged()
         guard let from = caller.origin else { return }
         let now = await state.time()
         let id = ULID(
@@ -42,19 +42,19 @@ extension NodeServices {
             id: id, by: caller.name, from: from, node: await state.facts().name,
             action: [caller.action, change.verb].compactMap(\.self).joined(separator: " "),
             subject: change.subject, count: change.count, reason: caller.reason)
-        let lists = AuditedMessages.lists(of: change.messages, for: entry)
+        let lists = AuditedMessages.lists(of: change.messageIDs, for: entry)
         // A stalled disk must not block commands. On timeout, the local write finishes later and peers get the entry directly.
         let isConfirmed = Flag()
         await TaskPool.wait(atMost: .seconds(5)) { [audit] in
             guard await audit.add([entry], lists) == nil else { return }
-            if waitsForMajority, await !audit.confirm(within: PeerTimeout.quickQuery) { return }
+            if waitsForMajority, await !audit.awaitMajority(within: PeerTimeout.quickQuery) { return }
             isConfirmed.set()
         }
         if !isConfirmed.isSet { await sendToPeers(entry, lists) }
     }
 
     /// Audits a write to the cluster's records, and throws unless a majority has stored it.
-    package func confirm(_ outcome: RecordOutcome, as change: AuditedChange, by caller: Caller)
+    package func auditAndRequireMajority(_ outcome: RecordOutcome, as change: AuditedChange, by caller: Caller)
         async throws(ServiceError)
     {
         switch outcome {

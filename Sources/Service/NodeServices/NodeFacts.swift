@@ -23,9 +23,9 @@ package struct NodeFacts: Sendable {
 
     package var name: String
     package var cluster: String
-    package var upFor: Duration
+    package var uptime: Duration
     /// The number of copies of a new journal.
-    package var replicas = 1
+    package var replicaCount = 1
     package var disk = DiskID(ULID(high: 0, low: 0))
     package var zone = ""
     /// The address at which peers reach this node; empty without a cluster.
@@ -38,7 +38,7 @@ package struct NodeFacts: Sendable {
     package var refusals: [RefusalKey: UInt64] = [:]
     /// The counts of feedback events, by upstream and kind.
     package var feedback: [FeedbackRecorder.CountKey: UInt64] = [:]
-    package var clientConnections = 0
+    package var clientConnectionCount = 0
     package var drain: DrainProgress?
     /// The certificates that this node uses.
     package var certificates: [PresentedCertificate] = []
@@ -53,12 +53,12 @@ extension NodeFacts {
         let configuration = relay.configuration
         self.init(
             name: configuration.node.name, cluster: configuration.cluster.name,
-            upFor: Clock.instant() - relay.startedAt.instant)
+            uptime: Clock.instant() - relay.startedAt.instant)
         let reloaded = relay.currentConfiguration
-        replicas = reloaded.cluster.replicas
+        replicaCount = reloaded.cluster.replicas
         disk = relay.directory.replica.disk
         zone = reloaded.node.zone ?? ""
-        address = await relay.advertised() ?? ""
+        address = await relay.advertisedAddress() ?? ""
         let peers = await relay.peers()
         refusedPeers = RefusedPeer.current(peers.refusals)
         for peer in peers.connections where peer.isConnected {
@@ -68,7 +68,7 @@ extension NodeFacts {
         clockCorrection = used.agrees(with: system) ? nil : used - system
         isTimeAgreed = Clock.agreedWall() != nil
         syncTime = relay.syncTimes
-        clientConnections = await relay.smtpConnections()
+        clientConnectionCount = await relay.smtpConnectionCount()
         drain = await relay.drainProgress()
         certificates = await relay.certificates()
         handshakes = await relay.handshakes()
@@ -83,9 +83,9 @@ extension NodeFacts.RefusedPeer {
     /// The refusals of the last 20 s (a refused peer retries every few seconds), except for replaced disks, which need no action.
     fileprivate static func current(_ refusals: [PeerRefusal]) -> [NodeFacts.RefusedPeer] {
         let since = Clock.wall() + .seconds(-20)
-        return refusals.filter { $0.last > since && $0.cause != .otherDisk }.map {
+        return refusals.filter { $0.lastOccurredAt > since && $0.cause != .otherDisk }.map {
             NodeFacts.RefusedPeer(
-                address: $0.about, reason: $0.reason, remedy: $0.remedy, isNameTaken: $0.cause == .nameTaken)
+                address: $0.peerName, reason: $0.reason, remedy: $0.remedy, isNameTaken: $0.cause == .nameTaken)
         }
     }
 }

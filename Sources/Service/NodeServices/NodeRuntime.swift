@@ -28,7 +28,7 @@ package protocol NodeProcess: Sendable {
     /// Whether the cluster has been finalized to this version.
     func isActive(version: UInt32) async -> Bool
     func managedKeys() async -> [ManagedKey]
-    func answerJoiningHosts(with responder: @escaping Joining.Responder) async
+    func answerJoiningHosts(with responder: @escaping JoinProtocol.Responder) async
 }
 
 /// The node's databases. A store is nil until the cluster version that introduced it is active.
@@ -73,7 +73,7 @@ package protocol RequestClaimService: Sendable {
 }
 
 extension RelayHandle: NodeRuntime {
-    package var historyFiles: HistoryFollower? { mail }
+    package var historyFiles: HistoryFollower? { historyFollower }
     package var backup: BackupAccess { BackupAccess(self) }
 
     package func allotJournalID() async -> (id: JournalID, time: WallTime) {

@@ -7,7 +7,7 @@ package import Relay
 package import SendingAPI
 package import Submission
 
-/// The node's facilities that all features use. Outside tests, `RelaySource.swift` implements the protocols.
+/// The node's facilities that all features use. Outside tests, `RelayNodeState.swift` implements the protocols.
 package struct NodeServices: Sendable {
     package let state: any NodeState
     package let queue: any NodeQueue
@@ -31,7 +31,7 @@ package struct NodeServices: Sendable {
     package var requestClaims: any RequestClaimService { state.runtime }
     package var history: HistoryFollower? { state.history }
 
-    package func stored<Value: RecordValue>(_: Value.Type) async -> [Value] {
+    package func recordValues<Value: RecordValue>(_: Value.Type) async -> [Value] {
         await records.records(prefix: Value.prefix).compactMap { Value($0) }
     }
 }
@@ -66,7 +66,7 @@ package protocol NodeQueue: Sendable {
     /// A message's events, also after it has finished.
     func trace(_ id: MessageID) async -> Trace?
     /// What upstreams reported about a message after they had accepted it.
-    func notes(on id: MessageID) async -> [MailNote.Addressed]
+    func notes(on id: MessageID) async -> [MailNote.WithSubject]
     /// The recent SMTP dialogues with upstreams about a message.
     func dialogues(of id: MessageID) async -> [Dialogue]
     /// Messages whose last attempt has no outcome in this node's copies of these journals.
@@ -82,13 +82,13 @@ package protocol RecordService: Sendable {
     /// Waits briefly for the records that other nodes have confirmed. Returns false if they did not arrive.
     func catchUpRecords() async -> Bool
     /// Writes a record, or removes it if `value` is nil.
-    func record(_ key: String, _ value: [UInt8]?) async -> RecordOutcome
+    func writeRecord(_ key: String, _ value: [UInt8]?) async -> RecordOutcome
     /// Writes all of the records or none.
     func write(_ records: [RecordWrite], by: String) async -> RecordOutcome
     /// Declares a node permanently gone.
     func forget(_ node: String, acceptsLoss: Bool) async -> RecordOutcome
     /// Declares disks permanently lost, so that journals continue without them.
-    func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome
+    func declareDisksLost(_ disks: [ReplicaID]) async -> RecordOutcome
     /// Lets all nodes write this format version.
     func finalize(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome
 }
@@ -96,7 +96,7 @@ package protocol RecordService: Sendable {
 /// Requests between nodes, over the cluster's connections.
 package protocol PeerTransport: Sendable {
     /// Nil if the whole response did not arrive in time.
-    func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]?
+    func sendRequest(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]?
     /// The other nodes that must store this idempotency key; nil if all nodes must.
     func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders?
     /// Sets the handler for other nodes' requests.

@@ -28,18 +28,18 @@ package enum Parse {
         return text
     }
 
-    package static func end(_ text: String?, from now: WallTime) throws(ServiceError) -> WallTime? {
+    package static func futureTime(_ text: String?, from now: WallTime) throws(ServiceError) -> WallTime? {
         guard let text else { return nil }
-        guard let end = TimeText.end(text, from: now) else {
-            throw ServiceError("until: expected \(TimeText.expectation), in the future; got \(text)")
+        guard let end = TimeText.futureTime(text, from: now) else {
+            throw ServiceError("until: expected \(TimeText.expectedFormats), in the future; got \(text)")
         }
         return end
     }
 
     /// Parses a time in the past: a date, or a duration such as `2d`, which means two days ago.
-    package static func past(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
-        guard let time = TimeText.past(text, before: now) else {
-            throw ServiceError("\(name): expected \(TimeText.expectation), got \(text)")
+    package static func pastTime(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
+        guard let time = TimeText.pastTime(text, before: now) else {
+            throw ServiceError("\(name): expected \(TimeText.expectedFormats), got \(text)")
         }
         return time
     }

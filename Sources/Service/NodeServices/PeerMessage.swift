@@ -21,7 +21,7 @@ package enum PeerMessage {
 
     package static func encode(_ request: HTTPRequest) -> [UInt8] {
         let query = request.query.map { [$0.name, $0.value] }
-        return line(RequestHead(method: request.method, path: request.path, query: query)) + request.body
+        return jsonLine(RequestHead(method: request.method, path: request.path, query: query)) + request.body
     }
 
     package static func decode(request bytes: [UInt8]) -> HTTPRequest? {
@@ -33,7 +33,7 @@ package enum PeerMessage {
     }
 
     package static func encode(_ response: HTTPResponse) -> [UInt8] {
-        line(ResponseHead(status: response.status, contentType: response.contentType)) + response.body
+        jsonLine(ResponseHead(status: response.status, contentType: response.contentType)) + response.body
     }
 
     package static func decode(response bytes: [UInt8]) -> HTTPResponse? {
@@ -42,11 +42,11 @@ package enum PeerMessage {
     }
 
     /// Splits ids into batches, because a request to another node is limited to 256 KiB.
-    package static func parts(_ ids: [String]) -> [[String]] {
+    package static func idBatches(_ ids: [String]) -> [[String]] {
         stride(from: 0, to: ids.count, by: 4000).map { Array(ids[$0..<min(ids.count, $0 + 4000)]) }
     }
 
-    private static func line(_ head: some Encodable) -> [UInt8] {
+    private static func jsonLine(_ head: some Encodable) -> [UInt8] {
         // If encoding fails, the JSON line is empty, which the receiver rejects.
         ((try? JSONEncoder().encode(head)).map { Array($0) } ?? []) + [0x0a]
     }
@@ -79,7 +79,7 @@ package struct PeerAnswers: Sendable {
 
     package var answers: [NodeResponse] = []
     /// The nodes that did not respond in time.
-    package var silent: [String] = []
+    package var unresponsiveNodes: [String] = []
 
     package init() {}
 
@@ -96,31 +96,32 @@ package struct PeerAnswers: Sendable {
             if one.response.status == 200, let answer: Answer = one.response.decode() {
                 good.append((one.node, answer))
             } else if one.response.status != 404 {
-                silent.append(one.node)
+                unresponsiveNodes.append(one.node)
             }
         }
-        silent.sort()
+        unresponsiveNodes.sort()
         return good
     }
 }
 
 extension NodeServices {
     /// Calls an endpoint on other nodes in parallel, by default on all. `silent` names those that failed or did not respond.
-    package func gather<Request: Encodable, Response: Decodable>(
+    package func gatherFromPeers<Request: Encodable, Response: Decodable>(
         _ endpoint: Endpoint<Request, Response>, _ body: Request? = nil, from members: [Membership.Member]? = nil,
         timeout: Duration
     ) async -> (responses: [(node: String, answer: Response)], silent: [String]) {
         let members = if let members { members } else { await otherNodes() }
         var peers = await askPeers(endpoint.request(body), members, timeout)
         let responses = peers.decoded(as: Response.self)
-        return (responses, peers.silent)
+        return (responses, peers.unresponsiveNodes)
     }
 
     /// Calls an endpoint on one other node; nil if it failed or did not respond.
     package func call<Request: Encodable, Response: Decodable>(
         _ endpoint: Endpoint<Request, Response>, _ body: Request? = nil, on node: String, timeout: Duration
     ) async -> Response? {
-        await gather(endpoint, body, from: otherNodes().filter { $0.name == node }, timeout: timeout).responses.first?
+        await gatherFromPeers(endpoint, body, from: otherNodes().filter { $0.name == node }, timeout: timeout).responses
+            .first?
             .answer
     }
 
@@ -133,7 +134,7 @@ extension NodeServices {
         -> PeerAnswers
     {
         var all = await askPeers(request, members.filter(\.status.isAlive).map(\.status.replica), timeout)
-        all.silent = (all.silent + members.filter { !$0.status.isAlive }.map(\.name)).sorted()
+        all.unresponsiveNodes = (all.unresponsiveNodes + members.filter { !$0.status.isAlive }.map(\.name)).sorted()
         return all
     }
 
@@ -144,7 +145,7 @@ extension NodeServices {
             for replica in replicas {
                 group.addTask {
                     let began = Clock.instant()
-                    let answer = await peers.ask(replica, question, timeout: timeout)
+                    let answer = await peers.sendRequest(replica, question, timeout: timeout)
                     return (replica.node, answer.flatMap { PeerMessage.decode(response: $0) }, Clock.instant() - began)
                 }
             }
@@ -152,17 +153,17 @@ extension NodeServices {
                 if let response {
                     all.answers.append(.init(node: node, response: response, roundTripTime: took))
                 } else {
-                    all.silent.append(node)
+                    all.unresponsiveNodes.append(node)
                 }
             }
         }
         all.answers.sort { $0.node < $1.node }
-        all.silent.sort()
+        all.unresponsiveNodes.sort()
         return all
     }
 
     /// Sends a request to one other node; nil if it did not respond.
-    package func ask(_ node: String, _ request: HTTPRequest, timeout: Duration) async -> HTTPResponse? {
+    package func askPeer(_ node: String, _ request: HTTPRequest, timeout: Duration) async -> HTTPResponse? {
         await askPeers(request, otherNodes().filter { $0.name == node }, timeout).answers.first?.response
     }
 }

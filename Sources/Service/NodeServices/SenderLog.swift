@@ -9,12 +9,12 @@ package import Submission
 
 /// The `SenderActivity` of all nodes, in the store `requests` (`store.md`, 'Expiring stores'). Empty before cluster version 3.
 package struct SenderLog: Sendable {
-    package enum Refusals: String, Sendable { case rows = "refusals", totals = "refusal-totals" }
+    package enum RefusalCollection: String, Sendable { case rows = "refusals", totals = "refusal-totals" }
 
-    private static let (uses, clients) = ("secret-uses", "clients")
-    private static let interval = Duration.seconds(3)
+    private static let (secretUseCollection, clientCollection) = ("secret-uses", "clients")
+    private static let flushInterval = Duration.seconds(3)
     /// The most entries that wait in memory while the store fails.
-    private static let maximumUnwritten = 10_000
+    private static let maximumUnwrittenEntries = 10_000
 
     private let services: NodeServices
     private var store: Store? { services.storage.requestStore }
@@ -25,7 +25,7 @@ package struct SenderLog: Sendable {
     package func lastUses(of hashes: [String]) async -> [String: (at: String, client: String)] {
         let byKey = Dictionary(hashes.map { (Self.key(of: $0), $0) }) { first, _ in first }
         // Credentials must be listed even if the store fails, which `status` reports.
-        let entries = (try? await store?.entries(in: Self.uses, prefix: "")) ?? []
+        let entries = (try? await store?.entries(in: Self.secretUseCollection, prefix: "")) ?? []
         return entries.reduce(into: [:]) { uses, entry in
             if let hash = byKey[entry.key] {
                 uses[hash] = (entry.time.rfc3339, String(decoding: entry.value, as: UTF8.self))
@@ -34,7 +34,7 @@ package struct SenderLog: Sendable {
     }
 
     /// Visits the refusals hour by hour, newest first. If `visit` returns false, the scan stops at the end of that hour.
-    package func scan(_ kind: Refusals, since: WallTime, until: WallTime, _ visit: (RefusedMail) -> Bool)
+    package func scan(_ kind: RefusalCollection, since: WallTime, until: WallTime, _ visit: (RefusedMail) -> Bool)
         async throws(ServiceError)
     {
         guard let store else { return }
@@ -57,7 +57,7 @@ package struct SenderLog: Sendable {
         var (next, hasErased) = (Optional(""), false)
         while let after = next {
             let page = try await store.read { file throws(DatabaseError) in
-                try file.scan(Refusals.rows.rawValue, after: after, limit: 500, at: .epoch)
+                try file.scan(RefusalCollection.rows.rawValue, after: after, limit: 500, at: .epoch)
             }.get()
             let changed = page.entries.compactMap(redacted)
             try await store.merge(changed)
@@ -71,15 +71,16 @@ package struct SenderLog: Sendable {
         }
         guard hasErased else { return }
         try await store.vacuum()
-        try await store.truncateLog()
+        try await store.truncateWriteAheadLog()
     }
 
     /// The entry without erased addresses; nil if it has none. It is dated 1 ms later, to replace the original on all nodes.
     private func redacted(_ entry: StoreEntry) -> StoreEntry? {
-        guard entry.collection == Refusals.rows.rawValue, let erasures = services.storage.historyFiles?.erasures,
+        guard entry.collection == RefusalCollection.rows.rawValue,
+            let erasures = services.storage.historyFiles?.erasures,
             var mail: RefusedMail = try? entry.decoded(), let time = WallTime(rfc3339: mail.at),
             [mail.sender ?? "", mail.recipient ?? "", mail.reply].contains(where: {
-                erasures.isQuoted(in: $0, at: time)
+                erasures.hasErasedAddress(in: $0, at: time)
             })
         else { return nil }
         (mail.sender, mail.recipient, mail.reply) = (nil, Erasures.marker, "")
@@ -96,7 +97,7 @@ package struct SenderLog: Sendable {
             // The store logs its failures, and `status` reports them.
             if Clock.instant() >= nextLoad,
                 let stored = try? await store?.entries(
-                    in: Self.clients, prefix: "", limit: SenderActivity.maximumClients)
+                    in: Self.clientCollection, prefix: "", limit: SenderActivity.maximumClients)
             {
                 clients = Dictionary(stored.map { ($0.key, $0.time) }, uniquingKeysWith: max)
                 nextLoad = Clock.instant() + .seconds(30)
@@ -106,25 +107,27 @@ package struct SenderLog: Sendable {
             where clients[client].map({ now - $0 > .hours(1) }) ?? (clients.count < SenderActivity.maximumClients) {
                 clients[client] = now
                 unwritten.append(
-                    .init(collection: Self.clients, key: client, value: [1], expiry: now + .days(7), time: now))
+                    .init(collection: Self.clientCollection, key: client, value: [1], expiry: now + .days(7), time: now)
+                )
             }
-            unwritten = Array((unwritten + entries(of: activity, at: now)).suffix(Self.maximumUnwritten))
+            unwritten = Array((unwritten + takeEntries(of: activity, at: now)).suffix(Self.maximumUnwrittenEntries))
             if !unwritten.isEmpty, (try? await store?.merge(unwritten.map { redacted($0) ?? $0 })) != nil {
                 unwritten = []
             }
-        } while (try? await Task.sleep(for: Self.interval)) != nil
+        } while (try? await Task.sleep(for: Self.flushInterval)) != nil
     }
 
-    private func entries(of activity: SenderActivity, at now: WallTime) -> [StoreEntry] {
+    private func takeEntries(of activity: SenderActivity, at now: WallTime) -> [StoreEntry] {
         var entries = activity.takeUses(at: now).map { hash, use in
             StoreEntry(
-                collection: Self.uses, key: Self.key(of: hash), value: Array(use.client.utf8), expiry: now + .days(400),
+                collection: Self.secretUseCollection, key: Self.key(of: hash), value: Array(use.client.utf8),
+                expiry: now + .days(400),
                 time: use.time)
         }
         let (rows, totals) = activity.takeRefusals()
         guard let retention = services.process.currentConfiguration.history.retention else { return entries }
         for (kind, refusals, lifetime) in [
-            (Refusals.rows, rows, min(retention, .days(7))), (.totals, totals, .days(31)),
+            (RefusalCollection.rows, rows, min(retention, .days(7))), (.totals, totals, .days(31)),
         ] {
             entries += refusals.map { id, mail in
                 StoreEntry(

@@ -15,7 +15,7 @@ package struct Caller: Sendable {
 }
 
 /// Whether a query covers only this node's data, or merges the results of all nodes.
-package enum Reach: Sendable { case local, cluster }
+package enum QueryScope: Sendable { case local, cluster }
 
 /// A feature's operations on behalf of one caller. Both HTTP APIs create one for each request.
 package protocol Service: Sendable {
@@ -26,8 +26,9 @@ package protocol Service: Sendable {
 extension Service {
     package func audit(_ change: AuditedChange) async { await services.audit(change, by: caller) }
 
-    package func confirm(_ outcome: RecordOutcome, as change: AuditedChange) async throws(ServiceError) {
-        try await services.confirm(outcome, as: change, by: caller)
+    package func auditAndRequireMajority(_ outcome: RecordOutcome, as change: AuditedChange) async throws(ServiceError)
+    {
+        try await services.auditAndRequireMajority(outcome, as: change, by: caller)
     }
 }
 

@@ -28,7 +28,7 @@ package struct ServiceError: Error, CustomStringConvertible {
             case .tooFast: .rateLimited
             case .notNow: .unavailable
             }
-        self.init(error.sentence, kind)
+        self.init(error.textWithField, kind)
     }
 
     package var description: String { text }

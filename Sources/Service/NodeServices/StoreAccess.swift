@@ -11,7 +11,7 @@ extension Store {
     package func query<Value: Sendable>(_ body: @escaping @Sendable (StoreFile) throws(DatabaseError) -> Value)
         async throws(ServiceError) -> Value
     {
-        try await read(body).fromStore()
+        try await read(body).unwrapStoreResult()
     }
 
     /// Nil if there is no entry, or it was removed.
@@ -46,15 +46,15 @@ extension Store {
 
     /// Writes the entries. Returns `done` once a majority has them and all earlier changes of this node.
     package func save(_ entries: [StoreEntry]) async throws(ServiceError) -> RecordOutcome {
-        try await write(entries, within: .seconds(10)).fromStore() ? .done : .unanswered
+        try await write(entries, within: .seconds(10)).unwrapStoreResult() ? .done : .unanswered
     }
 
     /// Runs `decide` and writes the entries that it returns to this node's file. No other change can intervene.
-    package func change<Value: Sendable>(
+    package func updateAtomically<Value: Sendable>(
         _ decide: @escaping @Sendable (StoreFile) throws(DatabaseError) -> ([StoreEntry], Value)
     ) async throws(ServiceError) -> Value {
         try await withCheckedContinuation { continuation in update(decide) { continuation.resume(returning: $0) } }
-            .fromStore()
+            .unwrapStoreResult()
     }
 }
 
@@ -105,18 +105,20 @@ extension NodeServices {
     ///
     /// If it returns false, the local copy may be stale, so callers must write a change even if the copy seems to have it already.
     @discardableResult
-    package func catchUp() async -> Bool { await state.suppressionStore() == nil ? true : await storage.catchUpStore() }
+    package func catchUpStore() async -> Bool {
+        await state.suppressionStore() == nil ? true : await storage.catchUpStore()
+    }
 
-    /// Like `catchUp`, but throws after a failure.
+    /// Like `catchUpStore`, but throws after a failure.
     package func waitForStore() async throws(ServiceError) {
-        if await catchUp() { return }
+        if await catchUpStore() { return }
         throw ServiceError(
             "this node cannot catch up with a majority of the nodes; try again, or see baton status", .unavailable)
     }
 }
 
 extension Result where Failure == DatabaseError {
-    package func fromStore() throws(ServiceError) -> Success {
+    package func unwrapStoreResult() throws(ServiceError) -> Success {
         try mapError { ServiceError("the store failed: \($0)", .unavailable) }.get()
     }
 }

@@ -2,17 +2,17 @@ package import Primitives
 
 /// Parses a time as operators write it: `7d`, `2026-12-01`, `2026-12-01T12:00Z`, or RFC 3339 in UTC.
 package enum TimeText {
-    package static let expectation =
+    package static let expectedFormats =
         "a duration such as 7d, a date such as 2026-12-01, or a time such as 2026-12-01T12:00Z"
 
     /// Parses a future time; a duration counts from now. Nil if the text is malformed, or the time has passed.
-    package static func end(_ text: String, from now: WallTime) -> WallTime? {
+    package static func futureTime(_ text: String, from now: WallTime) -> WallTime? {
         let end = Duration(text: text).map { now + $0 } ?? time(text)
         return end.flatMap { $0 > now ? $0 : nil }
     }
 
     /// `2d` means two days ago. Nil if the text is malformed, or the time is in the future.
-    package static func past(_ text: String, before now: WallTime) -> WallTime? {
+    package static func pastTime(_ text: String, before now: WallTime) -> WallTime? {
         let start = Duration(text: text).map { now + (Duration.zero - $0) } ?? time(text)
         return start.flatMap { $0 <= now ? $0 : nil }
     }

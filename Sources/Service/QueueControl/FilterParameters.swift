@@ -32,7 +32,8 @@ extension ActionRequest.Filter {
     }
 
     /// The request that lists a peer's matching messages.
-    func listing(ids: [String], after: ULID? = nil, limit: Int) -> Endpoint<Query<QueueParameter>, QueueListAnswer> {
+    func listEndpoint(ids: [String], after: ULID? = nil, limit: Int) -> Endpoint<Query<QueueParameter>, QueueListAnswer>
+    {
         var query = query
         query[all: .id] = ids
         return Endpoints.queue.query(query).query(.limit, "\(limit)")
@@ -40,7 +41,9 @@ extension ActionRequest.Filter {
     }
 
     func queueFilter(ids: [String]) throws(ServiceError) -> QueueFilter {
-        for (name, value) in query.items { try RequestLimits.check(value, name, atMost: RequestLimits.filter) }
+        for (name, value) in query.items {
+            try RequestLimits.check(value, name, atMost: RequestLimits.maximumFilterBytes)
+        }
         var result = QueueFilter()
         result.to = to?.lowercased()
         result.from = from?.lowercased()

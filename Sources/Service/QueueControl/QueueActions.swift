@@ -7,11 +7,11 @@ internal import Primitives
 /// the outcome is `tryAgain` (`queue.md`, 'Commands').
 extension QueueService {
     /// The number of commands that run concurrently. Each waits for the disk, and concurrent commands share one sync.
-    private static let inFlight = 64
+    private static let maximumConcurrentCommands = 64
     /// How long a cancelled message can be restored.
     private static let restorePeriod = Duration.hours(24)
 
-    package func act(_ asked: ActionRequest, for caller: Caller) async throws(ServiceError) -> ActionAnswer {
+    package func performAction(_ asked: ActionRequest, for caller: Caller) async throws(ServiceError) -> ActionAnswer {
         var asked = asked
         asked.by = caller.name
         guard let verb = Command.Verb(rawValue: asked.verb) else {
@@ -35,7 +35,7 @@ extension QueueService {
             asked.filter = asked.filter ?? .init()
             asked.filter?.state = MessageStatus.State.cancelled.rawValue
         }
-        if verb == .resend { asked.filter = try await unconfirmed(asked.filter ?? .init(), isByID: !ids.isEmpty) }
+        if verb == .resend { asked.filter = try await resendFilter(asked.filter ?? .init(), isByID: !ids.isEmpty) }
         if verb != .redirect {
             asked.upstream = nil
         } else {
@@ -47,25 +47,28 @@ extension QueueService {
         }
         let answer: ActionAnswer
         if reach == .local {
-            answer = try await actHere(asked, verb)
+            answer = try await performLocally(asked, verb)
         } else {
-            answer = ids.isEmpty ? try await actEverywhere(asked, verb) : try await actOn(ids, asked, verb)
+            answer =
+                ids.isEmpty ? try await performOnAllNodes(asked, verb) : try await performOnMessages(ids, asked, verb)
         }
         if let change = AuditedChange(asked, answer) { await services.audit(change, by: caller) }
         return answer
     }
 
     /// Discards a sender's kept, unconfirmed mail. Otherwise a provider's block could cause a resend through another upstream.
-    package func cancelKept(of scope: SenderScope, for caller: Caller) async throws(ServiceError) -> ActionAnswer {
+    package func cancelUnconfirmedMail(of scope: SenderScope, for caller: Caller) async throws(ServiceError)
+        -> ActionAnswer
+    {
         var (action, filter) = (ActionRequest(verb: Command.Verb.cancel.rawValue), ActionRequest.Filter())
         (filter.sender, filter.state) = (scope, MessageStatus.State.unconfirmed.rawValue)
         action.filter = filter
         guard await services.state.status().versions.mayWrite(3) else { return ActionAnswer(action, matched: 0) }
-        return try await act(action, for: caller)
+        return try await performAction(action, for: caller)
     }
 
     /// Builds the filter for `resend`. Without ids it must name an upstream, or mail at healthy upstreams would be duplicated.
-    private func unconfirmed(_ given: ActionRequest.Filter, isByID: Bool) async throws(ServiceError)
+    private func resendFilter(_ given: ActionRequest.Filter, isByID: Bool) async throws(ServiceError)
         -> ActionRequest.Filter
     {
         var filter = given
@@ -87,7 +90,8 @@ extension QueueService {
     // MARK: Bulk actions
 
     /// Acts on the selected messages that this node owns.
-    private func actHere(_ asked: ActionRequest, _ verb: Command.Verb) async throws(ServiceError) -> ActionAnswer {
+    private func performLocally(_ asked: ActionRequest, _ verb: Command.Verb) async throws(ServiceError) -> ActionAnswer
+    {
         var filter = try (asked.filter ?? .init()).queueFilter(ids: asked.ids ?? [])
         // Releasing everything after an outage must not send mail early that its sender scheduled.
         filter.withoutScheduled =
@@ -97,8 +101,8 @@ extension QueueService {
             filter, isOnlyIDs: (asked.filter ?? .init()).isEmpty, limit: RequestLimits.messagesPerAction)
         let status = await services.state.status()
         let me = await services.state.facts().name
-        let owners = Owners(status, me: me)
-        let counted = messages.filter(owners.countsHere)
+        let owners = JournalOwners(status, me: me)
+        let counted = messages.filter(owners.isCountedLocally)
         let samples = counted.prefix(3).map { message in
             var sample = MessageAnswer(message, at: status.time, owner: owners.owner(of: message))
             sample.matchedRecipients = message.selected?.map { message.recipients[$0].address }
@@ -111,30 +115,31 @@ extension QueueService {
             outcomes: [:], messages: [], remaining: matched - messages.count, silent: [])
         guard !answer.dryRun else { return answer }
         for message in counted where owners.owner(of: message) == nil {
-            answer.count(.tryAgain, message.id.description)
+            answer.recordOutcome(.tryAgain, message.id.description)
         }
         let mine = counted.filter { owners.owner(of: $0) == me }
-        for (id, outcome) in await perform(verb, mine, asked) { answer.count(outcome, id.description) }
+        for (id, outcome) in await perform(verb, mine, asked) { answer.recordOutcome(outcome, id.description) }
         return answer
     }
 
-    private func actEverywhere(_ asked: ActionRequest, _ verb: Command.Verb) async throws(ServiceError) -> ActionAnswer
+    private func performOnAllNodes(_ asked: ActionRequest, _ verb: Command.Verb) async throws(ServiceError)
+        -> ActionAnswer
     {
         // An invalid filter must fail before any node acts.
         _ = try asked.filter?.queueFilter(ids: [])
         // Run on all nodes in parallel, so that a bulk action takes only as long as the slowest node.
-        async let peers = actOnPeers(asked)
-        var answer = try await actHere(asked, verb)
+        async let peers = performOnPeers(asked)
+        var answer = try await performLocally(asked, verb)
         for (node, other) in await peers {
             if let other { answer.add(other) } else { answer.silent.append(node) }
         }
         return answer
     }
 
-    private func actOnPeers(_ asked: ActionRequest) async -> [(String, ActionAnswer?)] {
+    private func performOnPeers(_ asked: ActionRequest) async -> [(String, ActionAnswer?)] {
         let nodes = await services.otherNodes().map(\.name)
         return await withTaskGroup(of: (String, ActionAnswer?).self) { group in
-            for node in nodes { group.addTask { (node, await act(asked, at: node)) } }
+            for node in nodes { group.addTask { (node, await performAction(asked, at: node)) } }
             var answers: [(String, ActionAnswer?)] = []
             for await answer in group { answers.append(answer) }
             return answers.sorted { $0.0 < $1.0 }
@@ -142,33 +147,35 @@ extension QueueService {
     }
 
     /// Asks one node to act on the messages that it owns; nil if the node does not respond.
-    private func act(_ asked: ActionRequest, at node: String) async -> ActionAnswer? {
+    private func performAction(_ asked: ActionRequest, at node: String) async -> ActionAnswer? {
         if await node == services.state.facts().name, let verb = Command.Verb(rawValue: asked.verb) {
             // Ignore errors: only an invalid filter or id throws, and both were validated when the messages were looked up.
-            return try? await actHere(asked, verb)
+            return try? await performLocally(asked, verb)
         }
         return await services.call(Endpoints.queueAction, asked, on: node, timeout: PeerTimeout.command)
     }
 
     // MARK: Single messages
 
-    private func actOn(
+    private func performOnMessages(
         _ ids: [String], _ asked: ActionRequest, _ verb: Command.Verb
     ) async throws(ServiceError) -> ActionAnswer {
         let found = try await resolve(ids, asked.filter ?? .init())
         var answer = ActionAnswer(asked, matched: found.messages.count)
-        (answer.samples, answer.silent) = (found.messages.prefix(3).map((asked.filter ?? .init()).sample), found.silent)
+        (answer.samples, answer.silent) = (
+            found.messages.prefix(3).map((asked.filter ?? .init()).withMatchedRecipients), found.silent
+        )
         guard !answer.dryRun else { return answer }
         var byOwner: [String: [String]] = [:]
         for message in found.messages {
             guard let owner = message.owner else {
-                answer.count(.tryAgain, message.id)
+                answer.recordOutcome(.tryAgain, message.id)
                 continue
             }
             byOwner[owner, default: []].append(message.id)
         }
         for (owner, ids) in byOwner.sorted(by: { $0.key < $1.key }) {
-            for part in PeerMessage.parts(ids) { await forward(owner, part, asked, into: &answer) }
+            for part in PeerMessage.idBatches(ids) { await forward(owner, part, asked, into: &answer) }
         }
         return answer
     }
@@ -179,8 +186,8 @@ extension QueueService {
     {
         var theirs = asked
         theirs.ids = ids
-        guard let response = await act(theirs, at: owner) else {
-            for id in ids { answer.count("noAnswer", id) }
+        guard let response = await performAction(theirs, at: owner) else {
+            for id in ids { answer.recordOutcome("noAnswer", id) }
             if !answer.silent.contains(owner) { answer.silent.append(owner) }
             return
         }
@@ -196,9 +203,9 @@ extension QueueService {
         var seen: Set<String> = []
         var scope = ActionRequest.Filter()
         if filter.state == MessageStatus.State.unconfirmed.rawValue { scope.state = filter.state }
-        for part in PeerMessage.parts(Set(ids).sorted()) {
+        for part in PeerMessage.idBatches(Set(ids).sorted()) {
             var found = try await listAll(scope, ids: part)
-            try Self.checkOneMessageEach(part, in: found, kind: scope.state ?? "queued")
+            try Self.requireUniqueMatches(part, in: found, kind: scope.state ?? "queued")
             // A filter narrows the selection further.
             if !filter.isEmpty { found = try await listAll(filter, ids: found.messages.map(\.id)) }
             all.messages += found.messages.filter { seen.insert($0.id).inserted }
@@ -208,7 +215,7 @@ extension QueueService {
         return all
     }
 
-    private static func checkOneMessageEach(_ ids: [String], in found: QueueListAnswer, kind: String)
+    private static func requireUniqueMatches(_ ids: [String], in found: QueueListAnswer, kind: String)
         throws(ServiceError)
     {
         let known = found.messages.compactMap { ULID(text: $0.id) }
@@ -228,7 +235,7 @@ extension QueueService {
             "no \(kind) message has the id \(unknown)\(PeerAnswers.errorSuffix(silent: found.silent))", .notFound)
     }
 
-    /// Runs `inFlight` commands at a time. The results are in the order of the messages.
+    /// Runs `maximumConcurrentCommands` commands at a time. The results are in the order of the messages.
     private func perform(
         _ verb: Command.Verb, _ messages: [MessageStatus], _ asked: ActionRequest
     ) async -> [(MessageID, CommandAnswer)] {
@@ -248,7 +255,7 @@ extension QueueService {
                 next += 1
                 group.addTask { (index, await services.queue.perform(commands[index])) }
             }
-            for _ in 0..<Self.inFlight { begin() }
+            for _ in 0..<Self.maximumConcurrentCommands { begin() }
             for await (index, answer) in group {
                 answers[index] = answer
                 begin()
@@ -259,7 +266,7 @@ extension QueueService {
 }
 
 extension ActionRequest.Filter {
-    fileprivate func sample(_ message: MessageAnswer) -> MessageAnswer {
+    fileprivate func withMatchedRecipients(_ message: MessageAnswer) -> MessageAnswer {
         var sample = message
         // Only the owner can evaluate `provider`.
         if provider == nil { sample.matchedRecipients = message.recipients.filter(selects).map(\.address) }
@@ -291,9 +298,11 @@ extension ActionAnswer {
 
     var affectedIDs: [String] { affected ?? [] }
 
-    fileprivate mutating func count(_ outcome: CommandAnswer, _ id: String) { count(outcome.rawValue, id) }
+    fileprivate mutating func recordOutcome(_ outcome: CommandAnswer, _ id: String) {
+        recordOutcome(outcome.rawValue, id)
+    }
 
-    mutating func count(_ outcome: String, _ id: String) {
+    mutating func recordOutcome(_ outcome: String, _ id: String) {
         outcomes[outcome, default: 0] += 1
         if affected == nil { affected = [] }
         if ActionAnswer.affectingOutcomes.contains(outcome) { affected?.append(id) }
@@ -326,13 +335,13 @@ extension AuditedChange {
         guard !answer.dryRun, sum(done + unknown) > 0 || !silent.isEmpty else { return nil }
         var parts = (asked.filter?.query.items ?? []).map { "\($0.name) \($0.value)" }.sorted()
         let ids = answer.affectedIDs
-        if !isBulk { parts.insert(AuditedChange.list(ids, of: sum(done + unknown)), at: 0) }
+        if !isBulk { parts.insert(AuditedChange.abbreviatedList(ids, of: sum(done + unknown)), at: 0) }
         var subject = parts.isEmpty ? "every message" : parts.joined(separator: ", ")
         if answer.verb == "redirect" { subject += " to \(asked.upstream ?? "")" }
         if answer.verb == "cancel", asked.now == true { subject += ", permanently" }
         if sum(unknown) > 0 { subject += ", \(sum(unknown)) unconfirmed" }
-        if !silent.isEmpty { subject += ", no response from \(AuditedChange.list(silent))" }
+        if !silent.isEmpty { subject += ", no response from \(AuditedChange.abbreviatedList(silent))" }
         self.init(subject, count: sum(done), verb: answer.verb)
-        if isBulk || ids.count > AuditedChange.shownNames { messages = ids }
+        if isBulk || ids.count > AuditedChange.maximumListedNames { messageIDs = ids }
     }
 }

@@ -26,7 +26,7 @@ extension Endpoints {
         .post("suppressions", .operate, audit: "suppressions add", dryRun: .supported)
     package static let removeSuppressions = Endpoint<SuppressionsRequest, SuppressionsChange>
         .post("suppressions/remove", .operate, audit: "suppressions remove", dryRun: .supported)
-        .accepting(.suppressions).checkingMembers([SuppressionsRequest.Entry.CodingKeys.address])
+        .acceptingFields(.suppressions).acceptingNestedFields([SuppressionsRequest.Entry.CodingKeys.address])
 }
 
 extension ActionRequest: EndpointRequest {

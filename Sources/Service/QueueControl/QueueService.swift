@@ -4,11 +4,11 @@ package import NodeServices
 package import Primitives
 
 /// Which node owns each journal, as this node sees it.
-struct Owners {
+struct JournalOwners {
     private let localNode: String
     /// The owner of each journal; the value is nil while a journal has no owner.
     private var owners: [JournalID: String?] = [:]
-    private var firstHolder: [JournalID: String] = [:]
+    private var firstLivePeerByJournal: [JournalID: String] = [:]
 
     init(_ status: NodeStatus, me: String) {
         self.localNode = me
@@ -20,7 +20,7 @@ struct Owners {
             case .claiming, .replica, .blind:
                 owners[journal.id] = .some(journal.owner.flatMap { alive.contains($0.node) ? $0.node : nil })
             }
-            firstHolder[journal.id] = journal.copies.filter { $0.isAlive && alive.contains($0.replica.node) }
+            firstLivePeerByJournal[journal.id] = journal.copies.filter { $0.isAlive && alive.contains($0.replica.node) }
                 .map(\.replica.node).min()
         }
     }
@@ -29,8 +29,10 @@ struct Owners {
     func owner(of message: MessageStatus) -> String? { owners[message.journal] ?? localNode }
 
     /// Whether this node counts the message in cluster totals: as its owner or, if it has none, as the first live holder by name.
-    func countsHere(_ message: MessageStatus) -> Bool {
-        guard let owner = owner(of: message) else { return localNode <= firstHolder[message.journal] ?? localNode }
+    func isCountedLocally(_ message: MessageStatus) -> Bool {
+        guard let owner = owner(of: message) else {
+            return localNode <= firstLivePeerByJournal[message.journal] ?? localNode
+        }
         return owner == localNode
     }
 }
@@ -38,19 +40,21 @@ struct Owners {
 /// Lists, traces and changes queued messages, and merges the results of all nodes.
 package struct QueueService: Sendable {
     let services: NodeServices
-    let reach: Reach
+    let reach: QueryScope
 
-    package init(_ services: NodeServices, reach: Reach = .cluster) { (self.services, self.reach) = (services, reach) }
+    package init(_ services: NodeServices, reach: QueryScope = .cluster) {
+        (self.services, self.reach) = (services, reach)
+    }
 
-    private func listHere(
+    private func listLocally(
         _ given: ActionRequest.Filter, ids: [String], after: ULID?, limit: Int
     ) async throws(ServiceError) -> QueueListAnswer {
         var filter = try given.queueFilter(ids: ids)
         filter.after = after
         let status = await services.state.status()
-        let owners = Owners(status, me: await services.state.facts().name)
+        let owners = JournalOwners(status, me: await services.state.facts().name)
         let (messages, matched) = await find(filter, isOnlyIDs: given.isEmpty, limit: limit)
-        var room = RequestLimits.listedRecipients
+        var room = RequestLimits.maximumRecipientsPerPage
         let page = messages.prefix(limit).prefix { message in
             defer { room -= message.recipients.count }
             return room > 0
@@ -79,11 +83,11 @@ package struct QueueService: Sendable {
     package func list(
         _ filter: ActionRequest.Filter, ids: [String], after: ULID? = nil, limit: Int
     ) async throws(ServiceError) -> QueueListAnswer {
-        let own = try await listHere(filter, ids: ids, after: after, limit: limit)
+        let own = try await listLocally(filter, ids: ids, after: after, limit: limit)
         guard reach == .cluster else { return own }
         let me = await services.state.facts().name
-        let peers = await services.gather(
-            filter.listing(ids: ids, after: after, limit: limit), timeout: PeerTimeout.listing)
+        let peers = await services.gatherFromPeers(
+            filter.listEndpoint(ids: ids, after: after, limit: limit), timeout: PeerTimeout.listing)
         let others = peers.responses
         var merged: [String: MessageAnswer] = [:]
         for (node, answer) in [(node: me, answer: own)] + others {
@@ -103,9 +107,9 @@ package struct QueueService: Sendable {
 
     /// All pages for these ids. Stops early if there are more messages than ids, which means that a prefix is ambiguous.
     package func listAll(_ filter: ActionRequest.Filter, ids: [String]) async throws(ServiceError) -> QueueListAnswer {
-        var all = try await list(filter, ids: ids, limit: RequestLimits.listed)
+        var all = try await list(filter, ids: ids, limit: RequestLimits.maximumPageSize)
         while all.messages.count <= ids.count, let after = all.next.flatMap({ ULID(text: $0) }) {
-            let page = try await list(filter, ids: ids, after: after, limit: RequestLimits.listed)
+            let page = try await list(filter, ids: ids, after: after, limit: RequestLimits.maximumPageSize)
             all.messages += page.messages
             (all.silent, all.next) = (Set(all.silent + page.silent).sorted(), page.next)
         }
@@ -129,20 +133,20 @@ package struct QueueService: Sendable {
     }
 
     package func summary(_ given: ActionRequest.Filter, by: String) async throws(ServiceError) -> QueueSummaryAnswer {
-        guard let key = QueueSummaryAnswer.Key(rawValue: by) else {
-            let names = QueueSummaryAnswer.Key.allCases.map(\.rawValue).joined(separator: ", ")
+        guard let key = QueueSummaryAnswer.Grouping(rawValue: by) else {
+            let names = QueueSummaryAnswer.Grouping.allCases.map(\.rawValue).joined(separator: ", ")
             throw ServiceError("by: expected one of \(names), got \(by)")
         }
         let filter = try given.queueFilter(ids: [])
         let (messages, matched) = await services.queue.list(filter, limit: RequestLimits.messagesPerAction)
         let status = await services.state.status()
-        let owners = Owners(status, me: await services.state.facts().name)
-        let counted = messages.filter(owners.countsHere)
+        let owners = JournalOwners(status, me: await services.state.facts().name)
+        let counted = messages.filter(owners.isCountedLocally)
         var answer = QueueSummaryAnswer(
             counted, by: key, matched: matched - (messages.count - counted.count), deferring: status.destinations,
             at: status.time)
         guard reach == .cluster else { return answer }
-        let peers = await services.gather(
+        let peers = await services.gatherFromPeers(
             Endpoints.queueSummary.query(given.query).query(.by, by), timeout: PeerTimeout.listing)
         for (_, other) in peers.responses { answer.add(other) }
         answer.silent = peers.silent

@@ -3,10 +3,10 @@ internal import Primitives
 
 extension QueueSummaryAnswer {
     /// What a summary groups by.
-    package enum Key: String, CaseIterable, Sendable { case to, destination, domain, from, upstream, state, reply }
+    package enum Grouping: String, CaseIterable, Sendable { case to, destination, domain, from, upstream, state, reply }
 
     init(
-        _ messages: [MessageStatus], by key: Key, matched: Int, deferring: [NodeStatus.DestinationStatus] = [],
+        _ messages: [MessageStatus], by key: Grouping, matched: Int, deferring: [NodeStatus.DestinationStatus] = [],
         at now: WallTime
     ) {
         var rows: [String: Row] = [:]
@@ -15,7 +15,7 @@ extension QueueSummaryAnswer {
             var recipients: [String: Int] = [:]
             for recipient in message.recipients
             where key == .state || !["delivered", "failed", "expired"].contains(recipient.state) {
-                recipients[key.value(message, recipient), default: 0] += 1
+                recipients[key.groupName(message, recipient), default: 0] += 1
             }
             for (name, count) in recipients {
                 var row = rows[name] ?? Row(key: name, messages: 0, recipients: 0, bytes: 0, oldestSeconds: 0)
@@ -50,8 +50,8 @@ extension NodeStatus.DestinationStatus {
     }
 }
 
-extension QueueSummaryAnswer.Key {
-    fileprivate func value(_ message: MessageStatus, _ recipient: MessageStatus.RecipientStatus) -> String {
+extension QueueSummaryAnswer.Grouping {
+    fileprivate func groupName(_ message: MessageStatus, _ recipient: MessageStatus.RecipientStatus) -> String {
         switch self {
         case .to, .destination, .domain: domain(recipient.address)
         case .from: message.sender.isEmpty || message.sender == "<>" ? "<>" : domain(message.sender)
@@ -59,7 +59,7 @@ extension QueueSummaryAnswer.Key {
         case .state: recipient.state
         case .reply:
             // Group by the codes only, because the text varies in replies such as `451 4.7.1 greylisted, come back in 300 s`.
-            recipient.lastReply.isEmpty ? "-" : codes(recipient.lastReply)
+            recipient.lastReply.isEmpty ? "-" : replyCodes(recipient.lastReply)
         }
     }
 
@@ -67,7 +67,7 @@ extension QueueSummaryAnswer.Key {
         address.split(atLast: "@")?.after.lowercased() ?? address
     }
 
-    private func codes(_ reply: String) -> String {
+    private func replyCodes(_ reply: String) -> String {
         let words = reply.split(separator: " ", maxSplits: 2).prefix(2)
         let leading = words.prefix { word in word.utf8.allSatisfy { (0x30...0x39).contains($0) || $0 == 0x2e } }
         return leading.isEmpty ? reply : leading.joined(separator: " ")

@@ -72,7 +72,7 @@ package struct SuppressionsRequest: Codable, Hashable, Sendable {
 
 /// The result of a change. A refused entry does not keep the others from being written.
 package struct SuppressionsChange: Codable, Hashable, Sendable {
-    package struct Refused: Codable, Hashable, Sendable {
+    package struct RefusedEntry: Codable, Hashable, Sendable {
         /// Its index in the request.
         package var index: Int
         package var address: String
@@ -85,5 +85,5 @@ package struct SuppressionsChange: Codable, Hashable, Sendable {
     /// The number of replaced entries.
     package var changed: Int
     package var removed: Int
-    package var refused: [Refused]
+    package var refused: [RefusedEntry]
 }

@@ -67,7 +67,7 @@ package struct SuppressionService: Service {
     package func add(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChange {
         try Self.checkCount(asked.suppressions.count)
         let now = await services.state.time()
-        let end = try Parse.end(asked.until, from: now)
+        let end = try Parse.futureTime(asked.until, from: now)
         var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
         var entries: [String: Suppression] = [:]
         for (index, entry) in asked.suppressions.enumerated() {
@@ -78,14 +78,14 @@ package struct SuppressionService: Service {
                 change.refused.append(.init(index: index, address: entry.address, text: error.text))
             }
         }
-        let isCurrent = await services.catchUp()
+        let isCurrent = await services.catchUpStore()
         let source = await SuppressionSource(services)
         let existing = try await source.find(Set(entries.values.flatMap { Suppression.keys($0.address) }), at: now)
         // Entries under another spelling are replaced.
         let replaced = existing.filter { entries[$0.key] == nil }.map { RecordWrite(key: $0.key, value: nil) }
         change.added =
             entries.count - Set(existing.compactMap { Suppression($0) }.map { Suppression.key($0.address) }).count
-        for record in Ensure.isRequested && isCurrent ? existing : [] {
+        for record in EnsureMode.isRequested && isCurrent ? existing : [] {
             guard let old = Suppression(record), var new = entries[record.key] else { continue }
             (new.address, new.by, new.at, new.user) = (old.address, old.by, old.at, old.user)
             if new.write == old.write { entries[record.key] = nil }
@@ -93,7 +93,7 @@ package struct SuppressionService: Service {
         change.changed = entries.count - change.added
         guard !change.dryRun, !entries.isEmpty else { return change }
         let sorted = entries.values.map(\.write).sorted { $0.key < $1.key }
-        try await confirm(
+        try await auditAndRequireMajority(
             source.write(sorted + replaced, by: caller.name),
             as: .init(listing: Self.addresses(of: sorted)))
         return change
@@ -111,14 +111,14 @@ package struct SuppressionService: Service {
             let found = Suppression.keys(entry.address).filter(known.contains)
             if !found.isEmpty {
                 keys.formUnion(found)
-            } else if !Ensure.isRequested {
+            } else if !EnsureMode.isRequested {
                 change.refused.append(.init(index: index, address: entry.address, text: "not on the suppression list"))
             }
         }
         change.removed = keys.count
         guard !change.dryRun, !keys.isEmpty else { return change }
         let writes = keys.sorted().map { RecordWrite(key: $0, value: nil) }
-        try await confirm(
+        try await auditAndRequireMajority(
             source.write(writes, by: caller.name),
             as: .init(listing: Self.addresses(of: writes)))
         return change
@@ -148,15 +148,15 @@ package struct SuppressionService: Service {
         guard canonicalAddress(address).utf8.count <= Suppression.maximumAddress else {
             throw ServiceError("address: longer than \(Suppression.maximumAddress) bytes")
         }
-        let own = try Parse.end(entry.until.flatMap { $0.isEmpty ? nil : $0 }, from: now)
+        let own = try Parse.futureTime(entry.until.flatMap { $0.isEmpty ? nil : $0 }, from: now)
         return Suppression(
-            address: address, cause: try Self.cause(entry.cause ?? "hand"),
-            reason: (entry.reason ?? asked.reason ?? "").truncated(toBytes: RequestLimits.reason),
+            address: address, cause: try Self.parseCause(entry.cause ?? "hand"),
+            reason: (entry.reason ?? asked.reason ?? "").truncated(toBytes: RequestLimits.maximumReasonBytes),
             by: caller.name, upstream: (entry.upstream ?? "").truncated(toBytes: 100),
             at: entry.at.flatMap { WallTime(rfc3339: $0) } ?? now, until: own ?? until)
     }
 
-    package static func cause(_ text: String) throws(ServiceError) -> Suppression.Cause {
+    package static func parseCause(_ text: String) throws(ServiceError) -> Suppression.Cause {
         guard let cause = Suppression.Cause(rawValue: text) else {
             let names = Suppression.Cause.allCases.map(\.rawValue).joined(separator: ", ")
             throw ServiceError("cause: expected one of \(names), got \(text)")
@@ -169,23 +169,23 @@ package struct SuppressionService: Service {
 package struct SuppressionFilter {
     let now: WallTime
     package var causes: [Suppression.Cause] = []
-    package var ages: [Duration] = []
+    package var minimumAges: [Duration] = []
     private var patterns: [SearchPattern] = []
     /// A lower-case substring that every matching address contains, for a lookup in the store's index.
     private(set) var requiredSubstring = ""
 
     package init(now: WallTime) { self.now = now }
 
-    var isEmpty: Bool { causes.isEmpty && ages.isEmpty && patterns.isEmpty }
+    var isEmpty: Bool { causes.isEmpty && minimumAges.isEmpty && patterns.isEmpty }
 
-    package mutating func match(_ text: String) {
+    package mutating func addPattern(_ text: String) {
         patterns.append(SearchPattern(address: text))
         // Use the index only for ASCII text: an international domain has several spellings.
         if text.utf8.allSatisfy({ $0 < 0x80 }), spellings(of: text).count == 1 { requiredSubstring = text.lowercased() }
     }
 
     func matches(_ entry: Suppression) -> Bool {
-        causes.allSatisfy { $0 == entry.cause } && ages.allSatisfy { now - entry.at >= $0 }
+        causes.allSatisfy { $0 == entry.cause } && minimumAges.allSatisfy { now - entry.at >= $0 }
             && patterns.allSatisfy { $0.matches(entry.address) }
     }
 }

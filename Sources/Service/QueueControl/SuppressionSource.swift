@@ -25,14 +25,14 @@ package enum SuppressionSource {
     package func find(_ keys: Set<String>, at now: WallTime) async throws(ServiceError) -> [ClusterRecord] {
         switch self {
         case .records(let all, _): all.filter { keys.contains($0.key) }
-        case .store(let store): try await store.find(Array(keys), at: now).available()
+        case .store(let store): try await store.find(Array(keys), at: now).unwrapOrThrowUnavailable()
         }
     }
 
     /// Whether the store keeps a removed or expired entry with this key.
-    package func hasEnded(_ key: String, at now: WallTime) async throws(ServiceError) -> Bool {
+    package func hasRemovedOrExpiredEntry(_ key: String, at now: WallTime) async throws(ServiceError) -> Bool {
         guard case .store(let store) = self else { return false }
-        return try await store.records([key]).available().contains { !$0.isVisible(at: now) }
+        return try await store.records([key]).unwrapOrThrowUnavailable().contains { !$0.isVisible(at: now) }
     }
 
     /// Returns the next page of entries, sorted by lower-case address, and a cursor. May omit addresses that do not contain `part`.
@@ -45,7 +45,8 @@ package enum SuppressionSource {
             func isOrdered(_ a: String, _ b: String) -> Bool { a.utf8.lexicographicallyPrecedes(b.utf8) }
             let start = Suppression.prefix + after
             return (all.filter { isOrdered(start, $0.key) }.sorted { isOrdered($0.key, $1.key) }, nil)
-        case .store(let store): return try await store.scan(after: after, containing: part, at: now).available()
+        case .store(let store):
+            return try await store.scan(after: after, containing: part, at: now).unwrapOrThrowUnavailable()
         }
     }
 
@@ -54,7 +55,8 @@ package enum SuppressionSource {
         let records =
             switch self {
             case .records(let all, _): all
-            case .store(let store): try await store.expiring(mentioning: user, at: now).available()
+            case .store(let store):
+                try await store.expiringRecords(mentioning: user, at: now).unwrapOrThrowUnavailable()
             }
         return records.compactMap { Suppression($0) }.filter { $0.isCaused(by: user) }
     }
@@ -62,20 +64,20 @@ package enum SuppressionSource {
     func count(at now: WallTime) async throws(ServiceError) -> Int {
         switch self {
         case .records(let all, _): all.count
-        case .store(let store): try await store.count(at: now).available()
+        case .store(let store): try await store.count(at: now).unwrapOrThrowUnavailable()
         }
     }
 
     func write(_ writes: [RecordWrite], by: String) async throws(ServiceError) -> RecordOutcome {
         switch self {
         case .records(_, let service): await service.write(writes, by: by)
-        case .store(let store): try await store.write(writes, by: by).available()
+        case .store(let store): try await store.write(writes, by: by).unwrapOrThrowUnavailable()
         }
     }
 }
 
 extension Result where Failure == DatabaseError {
-    fileprivate func available() throws(ServiceError) -> Success {
+    fileprivate func unwrapOrThrowUnavailable() throws(ServiceError) -> Success {
         do { return try get() } catch { throw ServiceError("\(error); see baton status", .unavailable) }
     }
 }

@@ -11,14 +11,14 @@ extension TraceAnswer {
     }
 
     /// Adds opens, clicks and unsubscribes, and any upstream reports that the trace does not have yet.
-    mutating func add(_ notes: [MailNote.Addressed], showsWholeLinks: Bool = false) {
+    mutating func add(_ notes: [MailNote.WithSubject], showsWholeLinks: Bool = false) {
         let spellings = Dictionary(recipients.map { ($0.lowercased(), $0) }) { first, _ in first }
         let known = Dictionary(grouping: events) { $0.recipient?.lowercased() }
         if notes.contains(where: { $0.note.kind == .uncertain }) { uncertain = true }
         for (subject, note) in notes where ![.tag, .tracked, .resent, .uncertain].contains(note.kind) {
             let address = spellings[subject.address] ?? subject.address
             var event = Event(time: note.time.rfc3339, node: note.node, text: address, mark: nil, recipient: address)
-            if let (words, mark, counter) = note.kind.report {
+            if let (words, mark, counter) = note.kind.tracePresentation {
                 let isKnown = known[subject.address]?.contains {
                     $0.text.contains(bytes: ": \(words), ") && $0.text.contains(bytes: " \(note.upstream)")
                 }
@@ -48,7 +48,9 @@ extension TraceAnswer {
 }
 
 extension MailNote.Kind {
-    fileprivate var report: (words: String, mark: String?, counter: WritableKeyPath<TraceAnswer.Feedback, Int>)? {
+    fileprivate var tracePresentation:
+        (words: String, mark: String?, counter: WritableKeyPath<TraceAnswer.Feedback, Int>)?
+    {
         switch self {
         case .delivered: ("delivery confirmed", "confirmed", \.delivered)
         case .deferred: ("deferred after 250", nil, \.deferred)

@@ -18,7 +18,7 @@ extension QueueService {
             traces.append(own)
         }
         guard reach == .cluster else { return (TraceAnswer.merged(traces), []) }
-        let peers = await services.gather(Endpoints.trace[id.description], timeout: PeerTimeout.listing)
+        let peers = await services.gatherFromPeers(Endpoints.trace[id.description], timeout: PeerTimeout.listing)
         traces += peers.responses.map(\.answer)
         var all = TraceAnswer.merged(traces)
         // Add this node's copy of all notes, because the node that recorded a report may be gone.
@@ -33,7 +33,7 @@ extension QueueService {
         let own = await services.queue.dialogues(of: MessageID(id)).map { DialogueAnswer.Transaction($0, node: me) }
         var answer = DialogueAnswer(id: id.description, transactions: own, silent: [])
         if reach == .cluster {
-            let peers = await services.gather(Endpoints.dialogue[id.description], timeout: PeerTimeout.listing)
+            let peers = await services.gatherFromPeers(Endpoints.dialogue[id.description], timeout: PeerTimeout.listing)
             answer.transactions += peers.responses.flatMap(\.answer.transactions)
             answer.silent = peers.silent
         }
@@ -45,13 +45,13 @@ extension QueueService {
 extension TraceAnswer {
     fileprivate init(_ trace: Trace) {
         self.init(
-            id: trace.id.description, accepted: trace.accepted.rfc3339, sender: trace.sender,
+            id: trace.id.description, accepted: trace.acceptedAt.rfc3339, sender: trace.sender,
             recipients: trace.recipients, bytes: trace.size.bytes, messageId: trace.messageIDField,
-            delivered: trace.delivered, finished: trace.isFinished, takeovers: trace.takeovers,
-            uncertain: trace.isUncertain, labels: trace.labels.isEmpty ? nil : trace.labels,
+            delivered: trace.deliveredCount, finished: trace.isFinished, takeovers: trace.takeoverCount,
+            uncertain: trace.mayBeDuplicated, labels: trace.labels.isEmpty ? nil : trace.labels,
             labelsAreContent: trace.areLabelsContent ? true : nil, message: nil,
             events: trace.events.map {
-                TraceAnswer.Event(time: $0.time.rfc3339, node: $0.node, text: $0.what, mark: $0.mark?.rawValue)
+                TraceAnswer.Event(time: $0.time.rfc3339, node: $0.node, text: $0.summary, mark: $0.mark?.rawValue)
             }, knownBy: [], silent: [])
     }
 

@@ -27,14 +27,14 @@ struct ClientIdentity {
         client =
             switch trust {
             case .balancer, .proxy: nil
-            case .trusted, .untrusted: address.address.map { .address($0.network) }
+            case .trusted, .untrusted: address.address.map { .address($0.rateLimitKey) }
             }
     }
 }
 
 extension IPAddress {
     /// The key under which per-client limits count this address: IPv4 as is, IPv6 by /64, the smallest assignment (RFC 6177 §2).
-    package var network: String {
+    package var rateLimitKey: String {
         guard case .v6(let high, _, _) = self else { return description }
         return "\(IPAddress.v6(high: high, low: 0, scope: 0))/64"
     }
@@ -46,14 +46,14 @@ extension SMTPServer {
     /// The share of `maximumConnections` that untrusted clients may use.
     private var untrustedSlots: Int { maximumConnections - maximumConnections / 10 }
 
-    var isCrowded: Bool { connectionCount > untrustedSlots * 4 / 5 }
+    var isNearConnectionLimit: Bool { connectionCount > untrustedSlots * 4 / 5 }
 
     private func connectionLimit(of identity: ClientIdentity) -> Int {
         let standard = identity.trust == .trusted ? max(1, maximumConnections / 2) : 200
         return settings.maximumConnectionsPerAddress ?? standard
     }
 
-    /// The rejection, or nil if the connection is admitted. An admitted connection counts against the limits until `leave`.
+    /// The rejection, or nil if the connection is admitted. An admitted connection counts against the limits until `releaseConnectionSlot`.
     func connectionLimitReply(for identity: ClientIdentity) -> Reply? {
         connectionLimitReply(for: identity, besides: connectionCount)
     }
@@ -83,16 +83,17 @@ extension SMTPServer {
         return nil
     }
 
-    func leave(_ identity: ClientIdentity) {
+    func releaseConnectionSlot(_ identity: ClientIdentity) {
         if let client = identity.client { node.withClients { $0.close(by: client) } }
     }
 
     /// Replaces a session's identity with the client that a proxy named. Returns the rejection if that client is over a limit.
-    func exchange(_ identity: inout ClientIdentity, for address: SocketAddress, isAuthenticated: Bool) -> Reply? {
-        leave(identity)
+    func replaceIdentity(_ identity: inout ClientIdentity, for address: SocketAddress, isAuthenticated: Bool) -> Reply?
+    {
+        releaseConnectionSlot(identity)
         let named = ClientIdentity(address, isAuthenticated || mayRelay(address.address) ? .trusted : .untrusted)
         let refusal = self.connectionLimitReply(for: named, besides: connectionCount - 1)
-        // A rejected client was not counted, so it gets an identity that `leave` ignores.
+        // A rejected client was not counted, so it gets an identity that `releaseConnectionSlot` ignores.
         identity = refusal == nil ? named : ClientIdentity(address, .proxy)
         return refusal
     }
@@ -116,7 +117,7 @@ extension SMTPServer {
 
     private func rateLimitReply(of measure: ClientUsage.Measure, by identity: ClientIdentity) -> Reply? {
         guard !settings.perAddress.rates.isEmpty, let client = identity.client else { return nil }
-        let counted: Rate.Counted = measure == .messages ? .messages : .recipients
+        let counted: Rate.CountedUnit = measure == .messages ? .messages : .recipients
         let limits = settings.perAddress.rates.filter { $0.counted == counted }
         guard
             let rate = node.withClients({ $0.reserve(measure, of: client, within: limits, at: Clock.wall()) }

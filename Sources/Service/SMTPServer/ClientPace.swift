@@ -12,16 +12,16 @@ struct ClientPace {
     /// The longest average time per byte of content, which corresponds to a minimum rate of 500 bytes a second.
     static let maximumTimePerByte = Duration.milliseconds(2)
     /// How long after `maximumSessionAge` a transaction that began earlier may continue.
-    static let transaction = Duration.hours(2)
+    static let transactionGracePeriod = Duration.hours(2)
     /// Replaces `commandTimeout` and `blockTimeout` for an untrusted client when connection slots run short.
-    static let crowdedTimeout = Duration.seconds(10)
+    static let overloadTimeout = Duration.seconds(10)
 
     private enum Phase { case command, content }
 
     private var phase = Phase.command
     /// The time spent waiting for the client in this phase.
-    private var waited = Duration.zero
-    private var bytes = 0
+    private var timeWaited = Duration.zero
+    private var receivedBytes = 0
     /// When the current wait for the client began; nil if the session is not waiting.
     private(set) var waitsSince: Instant?
 
@@ -34,27 +34,27 @@ struct ClientPace {
     }
 
     /// Starts a wait, and returns its deadline.
-    mutating func wait(from now: Instant) -> Instant {
+    mutating func beginWait(from now: Instant) -> Instant {
         waitsSince = now
-        return now + remainder(of: phase == .command ? ClientPace.commandTimeout : ClientPace.blockTimeout)
+        return now + remainingTime(of: phase == .command ? ClientPace.commandTimeout : ClientPace.blockTimeout)
     }
 
     mutating func recordBytes(_ count: Int, at now: Instant) {
-        bytes += count
-        if let waitsSince { waited += now - waitsSince }
+        receivedBytes += count
+        if let waitsSince { timeWaited += now - waitsSince }
         waitsSince = nil
     }
 
-    /// Whether the client has exceeded the shorter timeout `crowdedTimeout`.
-    func isTooSlowForCrowd(at now: Instant) -> Bool {
+    /// Whether the client has exceeded the shorter timeout `overloadTimeout`.
+    func exceedsOverloadTimeout(at now: Instant) -> Bool {
         guard let waitsSince else { return false }
-        return now - waitsSince > remainder(of: ClientPace.crowdedTimeout)
+        return now - waitsSince > remainingTime(of: ClientPace.overloadTimeout)
     }
 
-    private func remainder(of timeout: Duration) -> Duration {
-        guard phase == .content else { return max(.zero, timeout - waited) }
-        let earned = ClientPace.maximumTimePerByte * bytes
-        return min(timeout, max(.zero, timeout + earned - waited))
+    private func remainingTime(of timeout: Duration) -> Duration {
+        guard phase == .content else { return max(.zero, timeout - timeWaited) }
+        let earned = ClientPace.maximumTimePerByte * receivedBytes
+        return min(timeout, max(.zero, timeout + earned - timeWaited))
     }
 }
 

@@ -7,21 +7,21 @@ internal import Submission
 // Sendable: an I/O thread uses it only during `receive`, while the session is suspended and does not touch it.
 final class ClientReader: @unchecked Sendable {
     /// Reading pauses while more than this many bytes of replies are waiting to be sent to the client.
-    static let unreadReplies = 4 << 10
+    static let maximumQueuedReplyBytes = 4 << 10
 
     var pace = ClientPace()
     private(set) var pauses = ClientPauses()
     var message: ArrivingMessage?
     /// The bytes of a BDAT chunk that `receive` has yet to read. Nil if the message is sent with DATA.
-    var restOfChunk: UInt64?
+    var remainingChunkBytes: UInt64?
     /// A copy of the session's `Activity` for crash records. It is needed because `receive` may run in a task on another loop.
     var activity = Activity()
 
     func read(from connection: Connection, until end: Instant) async throws(ConnectionError) {
         let start = Clock.instant()
-        let deadline = min(pace.wait(from: start), end)
+        let deadline = min(pace.beginWait(from: start), end)
         let before = connection.input.count
-        if connection.queuedOutput > ClientReader.unreadReplies {
+        if connection.queuedByteCount > ClientReader.maximumQueuedReplyBytes {
             try await connection.flush(until: .empty, deadline: deadline)
         }
         guard try await connection.readMore(deadline: deadline) else { throw .closed }
@@ -58,10 +58,10 @@ final class ClientReader: @unchecked Sendable {
     private func feed(
         _ bytes: Slice<UnsafeRawBufferPointer>, to message: ArrivingMessage
     ) -> (consumed: Int, isComplete: Bool) {
-        guard let rest = restOfChunk else { return message.feed(UnsafeRawBufferPointer(rebasing: bytes)) }
+        guard let rest = remainingChunkBytes else { return message.feed(UnsafeRawBufferPointer(rebasing: bytes)) }
         let part = bytes.prefix(Int(clamping: rest))
         message.feed(chunk: UnsafeRawBufferPointer(rebasing: part))
-        restOfChunk = rest - UInt64(part.count)
-        return (part.count, restOfChunk == 0)
+        remainingChunkBytes = rest - UInt64(part.count)
+        return (part.count, remainingChunkBytes == 0)
     }
 }

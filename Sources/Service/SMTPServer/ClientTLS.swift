@@ -9,19 +9,19 @@ package struct ClientTLS: Sendable {
     package private(set) var server: TLSServerContext
     /// One context per TLS profile. Separate ticket keys stop a session with weak settings from resuming on a strict listener.
     private var contexts: [TLSServerProfile: TLSServerContext] = [:]
-    private let checks: [HostPort: TLSClientCheck]
+    private let certificateChecks: [HostPort: ClientCertificatePolicy]
     private let relayFrom: CertificateList
 
     /// Nil without a certificate.
     package init?(_ smtp: Configuration.SMTP) throws(TLSConfigurationError) {
         guard !smtp.allCertificates.isEmpty else { return nil }
         server = try TLSServerContext(smtp.allCertificates)
-        var checks: [HostPort: TLSClientCheck] = [:]
+        var checks: [HostPort: ClientCertificatePolicy] = [:]
         for listener in smtp.listeners where listener.clientCertificate != .off {
-            let demand: TLSClientCheck.Demand = listener.clientCertificate == .required ? .required : .optional
-            checks[listener.address] = try TLSClientCheck(demand, authorityFile: listener.clientCAFile)
+            let demand: ClientCertificatePolicy.Demand = listener.clientCertificate == .required ? .required : .optional
+            checks[listener.address] = try ClientCertificatePolicy(demand, authorityFile: listener.clientCAFile)
         }
-        self.checks = checks
+        self.certificateChecks = checks
         relayFrom = smtp.relayFromCertificates
         for profile in Set(smtp.listeners.map(\.tlsProfile)) where profile != .strict {
             contexts[profile] = try TLSServerContext(smtp.allCertificates, profile: profile)
@@ -36,7 +36,7 @@ package struct ClientTLS: Sendable {
 
     func context(for listener: Configuration.Listener) -> TLSServerContext { contexts[listener.tlsProfile] ?? server }
 
-    func check(at listener: HostPort) -> TLSClientCheck? { checks[listener] }
+    func certificateCheck(at listener: HostPort) -> ClientCertificatePolicy? { certificateChecks[listener] }
 
     /// Converts a handshake's result for the session, including whether the client's certificate permits relaying.
     func info(of handshake: EventLoop.TLSInfo) -> SMTP.TLSInfo {
@@ -52,30 +52,30 @@ package struct ClientTLS: Sendable {
 /// Handshakes cost memory and CPU time before the client is authenticated. Above half of the limit the timeout is
 /// shorter, so that stalled handshakes soon free their slots.
 package struct Handshakes: Hashable, Sendable {
-    static let maximum = 1000
+    static let maximumConcurrent = 1000
     static let timeout = Duration.seconds(60)
     static let shortTimeout = Duration.seconds(10)
 
-    private(set) var count = 0
-    package private(set) var failed: UInt64 = 0
-    package private(set) var succeeded: UInt64 = 0
-    /// Handshakes that were refused because `maximum` were in progress.
-    package private(set) var refused: UInt64 = 0
+    private(set) var activeCount = 0
+    package private(set) var failedCount: UInt64 = 0
+    package private(set) var succeededCount: UInt64 = 0
+    /// Handshakes that were refused because `maximumConcurrent` were in progress.
+    package private(set) var refusedCount: UInt64 = 0
 
     package init() {}
 
     /// Reserves a slot and returns the handshake's timeout; nil if no slot is free.
     mutating func begin() -> Duration? {
-        guard count < Handshakes.maximum else {
-            refused += 1
+        guard activeCount < Handshakes.maximumConcurrent else {
+            refusedCount += 1
             return nil
         }
-        count += 1
-        return count > Handshakes.maximum / 2 ? Handshakes.shortTimeout : Handshakes.timeout
+        activeCount += 1
+        return activeCount > Handshakes.maximumConcurrent / 2 ? Handshakes.shortTimeout : Handshakes.timeout
     }
 
     mutating func end(isDone: Bool) {
-        count -= 1
-        if isDone { succeeded += 1 } else { failed += 1 }
+        activeCount -= 1
+        if isDone { succeededCount += 1 } else { failedCount += 1 }
     }
 }

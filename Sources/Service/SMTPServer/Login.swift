@@ -22,15 +22,16 @@ package final class Login: Sendable {
     }
 
     package static func all(of stored: StoredUser) -> [Login] {
-        stored.versions.compactMap { version in version.user.map { Login($0, version) } }
+        stored.copiesPerSecret.compactMap { version in version.user.map { Login($0, version) } }
     }
 
     package static func all(of key: SendingKey) -> [Login] {
         guard key.terms?.smtp == true else { return [] }
-        return key.versions.map { key in
+        return key.copiesPerSecret.map { key in
             let password = key.password.flatMap(StoredPassword.init(text:))
             var user = User(
-                name: key.name, password: password ?? Decoy(secret: Array(key.hash.utf8)).password(of: key.name),
+                name: key.name,
+                password: password ?? DecoyPasswordGenerator(secret: Array(key.hash.utf8)).password(of: key.name),
                 senders: key.senders)
             user.limits = HourlyUse.Limits(messages: key.messagesPerHour, recipients: key.recipientsPerHour)
             // Applications that log in with a provider's key expect its control headers to work.

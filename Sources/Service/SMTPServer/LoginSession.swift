@@ -11,7 +11,8 @@ extension SMTPSession {
     func logIn(by mechanism: String, initial: String?) async throws {
         let logins = server.logins
         guard
-            let exchange = try await logins.exchange(mechanism, on: connection, offersBinding: listener.channelBinding)
+            let exchange = try await logins.makeSASLExchange(
+                mechanism, on: connection, offersBinding: listener.channelBinding)
         else {
             return try await perform(session.authenticationFailed(.mechanismUnusable))
         }
@@ -22,19 +23,19 @@ extension SMTPSession {
         while true {
             switch exchange.step(answer) {
             case .challenge(let text):
-                guard let said = try await ask(text) else { return }
+                guard let said = try await sendChallenge(text) else { return }
                 answer = said
             case .proved(let name, let last):
                 // A locked name gets the same reply for any password, so further guesses reveal nothing.
                 guard !logins.isLocked(name, at: bannableAddress),
-                    let login = logins.login(name, with: exchange.alternative)
+                    let login = logins.login(name, with: exchange.matchedPassword)
                 else { return try await refuseLogin(name, logins) }
-                if !last.isEmpty, try await ask(last) == nil { return }
+                if !last.isEmpty, try await sendChallenge(last) == nil { return }
                 return try await acceptLogin(login)
             case .password(let password, let name):
                 switch await logins.check(password, of: name) {
                 case .accepted(let login): return try await acceptLogin(login)
-                case .wrong: return try await refuseLogin(name, logins, password: password)
+                case .invalidCredentials: return try await refuseLogin(name, logins, password: password)
                 case .busy: return try await perform(session.authenticationFailed(.tooManyLogins))
                 }
             case .refused(let name): return try await refuseLogin(name, logins)
@@ -45,7 +46,7 @@ extension SMTPSession {
 
     /// Sends a challenge and returns the client's response. If the client cancels or sends an invalid line, this method sends the
     /// error reply and returns nil.
-    private func ask(_ challenge: String) async throws -> String? {
+    private func sendChallenge(_ challenge: String) async throws -> String? {
         write(session.challenge(challenge))
         let action = try await nextAction()
         stage = "auth"
@@ -57,7 +58,8 @@ extension SMTPSession {
     /// The session's login with its current settings; nil if the login is no longer valid. It records that the secret was used. It
     /// must not access `session`, because it can be called while `session` is being mutated.
     func validLogin() -> Login? {
-        if let loginCheck, loginCheck.reloads == server.logins.reloads, Clock.instant() < loginCheck.until {
+        if let loginValidity, loginValidity.reloads == server.logins.reloadCount, Clock.instant() < loginValidity.until
+        {
             return login
         }
         guard let login = login.flatMap(server.logins.refreshed) else { return nil }
@@ -66,7 +68,7 @@ extension SMTPSession {
         guard login.credential?.denialReason(of: host, at: now) == nil else { return nil }
         server.pipeline.activity.recordUse(
             of: login.hash, by: login.name, expiry: login.credential?.expiry, from: host, at: now)
-        loginCheck = (Clock.instant() + .seconds(1), server.logins.reloads)
+        loginValidity = (Clock.instant() + .seconds(1), server.logins.reloadCount)
         return login
     }
 
@@ -77,7 +79,7 @@ extension SMTPSession {
             if credential.identifiesSender(at: now) { recordRefusedLogin(of: login.name, reply) }
             return try await perform(session.authenticationFailed(reply))
         }
-        (self.login, user, loginCheck) = (login, login.name, nil)
+        (self.login, user, loginValidity) = (login, login.name, nil)
         activity.recordClient(client.host, user: user)
         _ = validLogin()
         try await perform(

@@ -11,13 +11,13 @@ internal import Submission
 /// flood of guesses delays only logins.
 final class Logins {
     /// How many password checks may be pending. Further logins get a temporary failure.
-    private static let maximumWaiting = 100
+    private static let maximumPendingChecks = 100
     private static let banTime = Duration.hours(1)
 
     enum Verdict {
         case accepted(Login)
         /// An unknown user or a wrong password; the client does not learn which.
-        case wrong
+        case invalidCredentials
         case busy
     }
 
@@ -31,33 +31,33 @@ final class Logins {
     private var fileUsers: [String: User] = [:]
     /// The logins of the users in the users file. Each is created on first use, because the file can have 100,000 users.
     private var fileLogins: [String: [Login]] = [:]
-    private(set) var reloads = 0
+    private(set) var reloadCount = 0
     /// The stored users' logins by user name, each list with the current secret first.
     private var storedUsers: [String: [Login]] = [:]
     private var keys: [String: [Login]] = [:]
     private var keysByHash: [String: Login] = [:]
     private(set) var hasLimits = false
-    private let secret: [UInt8]
-    private var decoy: Decoy
-    private var verifiedPasswords = ProvenPasswords(key: randomBytes(32))
+    private let decoySecret: [UInt8]
+    private var decoy: DecoyPasswordGenerator
+    private var verifiedPasswords = VerifiedPasswordCache(key: randomBytes(32))
     private var failures = FailedLogins()
-    private var waiting = 0
+    private var pendingCheckCount = 0
 
     /// - Parameter secret: Derives the decoy passwords of unknown users; the same on every node.
-    init(secret: [UInt8], node: any NodeGateway, worker: WorkThread) {
+    init(decoySecret: [UInt8], node: any NodeGateway, worker: WorkThread) {
         self.node = node
         self.worker = worker
-        self.secret = secret
-        decoy = Decoy(secret: secret)
+        self.decoySecret = decoySecret
+        decoy = DecoyPasswordGenerator(secret: decoySecret)
     }
 
     func reload(_ fileUsers: [String: User], users: [Login], keys: [Login]) {
-        (self.fileUsers, fileLogins, reloads) = (fileUsers, [:], reloads + 1)
+        (self.fileUsers, fileLogins, reloadCount) = (fileUsers, [:], reloadCount + 1)
         (storedUsers, self.keys) = (Dictionary(grouping: users, by: \.name), Dictionary(grouping: keys, by: \.name))
         keysByHash = Dictionary(keys.map { ($0.hash, $0) }) { first, _ in first }
         let all = fileUsers.values + users.map(\.user)
         hasLimits = all.contains { !$0.limits.isEmpty }
-        decoy = Decoy(secret: secret, iterations: Logins.usualIterations(of: all))
+        decoy = DecoyPasswordGenerator(secret: decoySecret, iterations: Logins.usualIterations(of: all))
         verifiedPasswords.removeAll()
     }
 
@@ -80,41 +80,43 @@ final class Logins {
     /// The most common iteration count among the users. Decoy passwords use it, so that unknown users look like real ones.
     private static func usualIterations(of users: [User]) -> Int {
         let counts = Dictionary(users.map { ($0.password.iterations, 1) }, uniquingKeysWith: +)
-        return counts.max { ($0.value, $0.key) < ($1.value, $1.key) }?.key ?? StoredPassword.usualIterations
+        return counts.max { ($0.value, $0.key) < ($1.value, $1.key) }?.key ?? StoredPassword.defaultIterations
     }
 
-    private func stored(_ name: String) -> StoredPassword {
+    private func storedPassword(_ name: String) -> StoredPassword {
         logins(named: name).first?.user.password ?? decoy.password(of: name)
     }
 
     // MARK: Passwords
 
     /// Nil for a mechanism that cannot be used on this connection.
-    func exchange(_ mechanism: String, on connection: Connection, offersBinding: Bool) async throws -> ServerExchange? {
+    func makeSASLExchange(_ mechanism: String, on connection: Connection, offersBinding: Bool) async throws
+        -> ServerExchange?
+    {
         guard let mechanism = ServerExchange.Mechanism(rawValue: mechanism) else { return nil }
         // Give GNU SASL the channel binding data only if the listener offers binding, or it rejects capable clients as downgraded.
         let binding = offersBinding ? try await connection.channelBinding() : nil
         if mechanism == .scramSHA256Plus, binding == nil { return nil }
         return ServerExchange(
-            mechanism, binding: binding, passwords: { [unowned self] in stored($0) },
+            mechanism, binding: binding, passwords: { [unowned self] in storedPassword($0) },
             alternatives: { [unowned self] in logins(named: $0).map(\.user.password) })
     }
 
     func check(_ password: String, of name: String) async -> Verdict {
         // Providers prescribe different user names for a key, such as `apikey`, so any name is accepted.
         if let key = key(secret: password) { return .accepted(key) }
-        let (stored, candidates) = (stored(name), logins(named: name))
+        let (stored, candidates) = (storedPassword(name), logins(named: name))
         if let login = candidates.first(where: {
             verifiedPasswords.contains(password, of: $0.hash, stored: $0.user.password)
         }) {
             return .accepted(login)
         }
-        guard waiting < Logins.maximumWaiting else { return .busy }
-        waiting += 1
+        guard pendingCheckCount < Logins.maximumPendingChecks else { return .busy }
+        pendingCheckCount += 1
         let match = await worker.run { stored.match(password, among: candidates.map(\.user.password)) }
-        waiting -= 1
+        pendingCheckCount -= 1
         // The user's password may have changed while it was being checked.
-        guard let login = login(name, with: match) else { return .wrong }
+        guard let login = login(name, with: match) else { return .invalidCredentials }
         verifiedPasswords.add(password, of: login.hash, stored: login.user.password)
         return .accepted(login)
     }
@@ -126,7 +128,7 @@ final class Logins {
     // MARK: Guesses
 
     func banReply(for client: IPAddress) -> Reply? {
-        guard let ban = node.ban(of: client.network) else { return nil }
+        guard let ban = node.ban(of: client.rateLimitKey) else { return nil }
         let left = ban.until - Clock.wall()
         return Reply(421, 4, 7, 0, "Too many failed logins from \(ban.address): try again in \(left.short)")
     }
@@ -136,15 +138,17 @@ final class Logins {
     ///   - password: Nil with SCRAM, in which the client does not send its password.
     /// - Returns: How long to delay the reply to this failed login.
     func recordFailure(_ name: String, password: String?, from client: IPAddress?) -> Duration {
-        guard let address = client?.network else { return .seconds(1) }
-        let (delay, isBanned) = failures.failed(from: address, guess: [name, password].hashValue, at: Clock.instant())
+        guard let address = client?.rateLimitKey else { return .seconds(1) }
+        let (delay, isBanned) = failures.recordFailure(
+            from: address, guess: [name, password].hashValue, at: Clock.instant())
         if isBanned { ban(address, lastName: name) }
         return delay
     }
 
     /// Whether SCRAM has failed too often for this name at this address.
     func isLocked(_ name: String, at client: IPAddress?) -> Bool {
-        client.map { failures.isExhausted([name, nil].hashValue, from: $0.network, at: Clock.instant()) } ?? false
+        client.map { failures.hasReachedGuessLimit([name, nil].hashValue, from: $0.rateLimitKey, at: Clock.instant()) }
+            ?? false
     }
 
     private func ban(_ address: String, lastName: String) {

@@ -10,7 +10,7 @@ enum ProxiedConnection {
     /// The header is missing or malformed.
     case refused(Reply)
     /// The connection closed without sending anything, as a balancer's TCP check does.
-    case gone
+    case closedWithoutData
 }
 
 extension Connection {
@@ -21,11 +21,11 @@ extension Connection {
                 found = input.withUnreadBytes(ProxyHeader.parse)
                 guard found == .incomplete else { break }
                 guard try await readMore(deadline: deadline) else {
-                    return input.isEmpty ? .gone : .refused(.badProxyHeader(.absent))
+                    return input.isEmpty ? .closedWithoutData : .refused(.badProxyHeader(.absent))
                 }
             }
         } catch {
-            guard error == .timedOut else { return .gone }
+            guard error == .timedOut else { return .closedWithoutData }
             return .refused(.badProxyHeader(.absent))
         }
         switch found {
@@ -33,7 +33,7 @@ extension Connection {
             input.consume(length)
             return ProxiedConnection(header)
         case .malformed(let fault): return .refused(.badProxyHeader(fault))
-        case .incomplete: return .gone
+        case .incomplete: return .closedWithoutData
         }
     }
 }

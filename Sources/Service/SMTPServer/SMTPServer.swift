@@ -25,7 +25,7 @@ package final class SMTPServer: @unchecked Sendable {
     package internal(set) var drainStage = DrainStage.serving
     package var isDraining: Bool { drainStage > .serving }
     /// When a client last sent a message.
-    package internal(set) var lastMessage: Instant?
+    package internal(set) var lastMessageAt: Instant?
     package var tls: ClientTLS?
     package internal(set) var handshakes = Handshakes()
     let logins: Logins
@@ -34,10 +34,10 @@ package final class SMTPServer: @unchecked Sendable {
     /// Whether some addresses are bound but not listening yet. They refuse connections until the node first becomes ready, so that
     /// load balancers and clients use another node.
     package private(set) var opensWhenReady = false
-    package private(set) var refusals: [RefusalKey: UInt64] = [:]
+    package private(set) var refusalCounts: [RefusalKey: UInt64] = [:]
     private var boundListeners: [BoundListener] = []
     /// Listeners that accept PROXY or XCLIENT, by configured address.
-    private var proxied: [SocketAddress: Configuration.Listener]
+    private var proxyListeners: [SocketAddress: Configuration.Listener]
     private(set) var sessions: [ObjectIdentifier: SMTPSession] = [:]
     /// Connections from balancers whose PROXY header has not been read yet.
     private var awaitingProxyHeader: [ObjectIdentifier: Connection] = [:]
@@ -54,12 +54,12 @@ package final class SMTPServer: @unchecked Sendable {
 
     /// One listening address. A reload changes its settings for later connections.
     package final class BoundListener {
-        let configured: SocketAddress
+        let configuredAddress: SocketAddress
         var settings: Configuration.Listener
         fileprivate(set) var listener: Listener
 
         fileprivate init(_ configured: SocketAddress, _ settings: Configuration.Listener, _ listener: Listener) {
-            self.configured = configured
+            self.configuredAddress = configured
             self.settings = settings
             self.listener = listener
         }
@@ -74,8 +74,8 @@ package final class SMTPServer: @unchecked Sendable {
         node = pipeline.node
         self.descriptorBudget = room
         self.tls = tls
-        proxied = pipeline.settings.proxied
-        logins = Logins(secret: loginSecret, node: node, worker: loginWorker)
+        proxyListeners = pipeline.settings.proxyListeners
+        logins = Logins(decoySecret: loginSecret, node: node, worker: loginWorker)
     }
 
     /// Replaces all users and keys. The change also applies to sessions that have already logged in.
@@ -88,9 +88,11 @@ package final class SMTPServer: @unchecked Sendable {
         let wanted = SMTPServer.addresses(settings)
         var new: [BoundListener] = []
         do throws(ListenError) {
-            for (address, listener) in wanted where !boundListeners.contains(where: { $0.configured == address }) {
+            for (address, listener) in wanted where !boundListeners.contains(where: { $0.configuredAddress == address })
+            {
                 let predecessors = boundListeners.filter { place in
-                    place.listener.boundAddress.overlaps(address) && !wanted.contains { $0.address == place.configured }
+                    place.listener.boundAddress.overlaps(address)
+                        && !wanted.contains { $0.address == place.configuredAddress }
                 }
                 let socket = try Listener(
                     address: address, on: pipeline.loop, listens: false, after: predecessors.map(\.listener))
@@ -122,16 +124,17 @@ package final class SMTPServer: @unchecked Sendable {
         self.descriptorBudget = room
         let wanted = SMTPServer.addresses(settings)
         for place in boundListeners {
-            if let same = wanted.first(where: { $0.address == place.configured }) {
+            if let same = wanted.first(where: { $0.address == place.configuredAddress }) {
                 place.settings = same.settings
             } else {
                 place.listener.close()
             }
         }
-        boundListeners = boundListeners.filter { place in wanted.contains { $0.address == place.configured } } + new
+        boundListeners =
+            boundListeners.filter { place in wanted.contains { $0.address == place.configuredAddress } } + new
         if isDraining { close(new) } else if !new.isEmpty { opensWhenReady = true }
         self.tls = tls
-        proxied = settings.proxied
+        proxyListeners = settings.proxyListeners
     }
 
     package var hasUserLimits: Bool { logins.hasLimits }
@@ -172,11 +175,11 @@ package final class SMTPServer: @unchecked Sendable {
         scheduleEviction()
         await session.quarantine.scope.run { await session.run() }
         sessions[ObjectIdentifier(session)] = nil
-        leave(session.identity)
+        releaseConnectionSlot(session.identity)
     }
 
     private func identity(_ address: SocketAddress, at place: BoundListener) -> ClientIdentity {
-        if proxied[place.configured]?.xclient.contains(address.address) == true {
+        if proxyListeners[place.configuredAddress]?.xclient.contains(address.address) == true {
             return ClientIdentity(address, .proxy)
         }
         return ClientIdentity(address, mayRelay(address.address) ? .trusted : .untrusted)
@@ -186,7 +189,7 @@ package final class SMTPServer: @unchecked Sendable {
     private func identity(of connection: Connection, at place: BoundListener) async -> ClientIdentity? {
         let peer = connection.peer
         guard let address = peer.address,
-            proxied[place.configured]?.proxyProtocol.contains(address) == true,
+            proxyListeners[place.configuredAddress]?.proxyProtocol.contains(address) == true,
             // At the connection limit, do not wait for the PROXY header: the connection is refused under the balancer's address.
             connectionCount < maximumConnections
         else { return identity(peer, at: place) }
@@ -200,7 +203,7 @@ package final class SMTPServer: @unchecked Sendable {
         case .refused(let reply):
             await reject(connection, peer, at: place, stage: "proxy", reply)
             return nil
-        case .gone: return nil
+        case .closedWithoutData: return nil
         }
     }
 
@@ -226,12 +229,12 @@ package final class SMTPServer: @unchecked Sendable {
 
     /// Near the connection limit, closes idle untrusted sessions once a second.
     private func scheduleEviction() {
-        guard isCrowded, evictionTimer == nil else { return }
+        guard isNearConnectionLimit, evictionTimer == nil else { return }
         evictionTimer = pipeline.loop.timer(at: Clock.instant() + .seconds(1)) { [weak self] in
             guard let self else { return }
             evictionTimer = nil
             let now = Clock.instant()
-            for session in sessions.values { session.endIfTooSlowForCrowd(at: now) }
+            for session in sessions.values { session.closeIfSlowDuringOverload(at: now) }
             scheduleEviction()
         }
     }
@@ -249,7 +252,7 @@ package final class SMTPServer: @unchecked Sendable {
 
     /// Records a client that relays without a login. Repeats within a minute are skipped, as many clients connect per message.
     func recordRelayClient(_ client: SocketAddress) {
-        guard let address = client.address, let now = lastMessage else { return }
+        guard let address = client.address, let now = lastMessageAt else { return }
         if let lastRelayClient, lastRelayClient.address == address, now < lastRelayClient.until { return }
         lastRelayClient = (address, now + .minutes(1))
         pipeline.activity.recordClient(client.host, user: "")
@@ -258,7 +261,7 @@ package final class SMTPServer: @unchecked Sendable {
     func logRejection(_ rejection: Rejection, _ reply: Reply) {
         // The label is the enhanced code and never the text, which keeps the number of metrics bounded.
         let reason = reply.enhanced?.description ?? "none"
-        refusals[RefusalKey(code: reply.code, reason: reason), default: 0] += 1
+        refusalCounts[RefusalKey(code: reply.code, reason: reason), default: 0] += 1
         log.log(.refused(rejection, Clock.wall()))
     }
 
@@ -295,7 +298,7 @@ package final class SMTPServer: @unchecked Sendable {
 }
 
 extension Configuration.SMTP {
-    fileprivate var proxied: [SocketAddress: Configuration.Listener] {
+    fileprivate var proxyListeners: [SocketAddress: Configuration.Listener] {
         var result: [SocketAddress: Configuration.Listener] = [:]
         for listener in listeners where !listener.proxyProtocol.isEmpty || !listener.xclient.isEmpty {
             if let address = SocketAddress(listener.address.description) { result[address] = listener }

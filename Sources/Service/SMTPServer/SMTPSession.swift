@@ -25,7 +25,7 @@ final class SMTPSession {
     /// The local user whose limits and permitted senders apply to this session; nil for none.
     var login: Login?
     /// `login` needs no revalidation before this time, unless the logins have been reloaded.
-    var loginCheck: (until: Instant, reloads: Int)?
+    var loginValidity: (until: Instant, reloads: Int)?
     /// The listener's AUTH policy, which applies unless a proxy has already authenticated the client.
     private let authentication: ServerPolicy.Authentication?
     var client: SocketAddress { identity.address }
@@ -37,10 +37,10 @@ final class SMTPSession {
     /// Resumes the session when the tarpit delay of a reply ends.
     var tarpitContinuation: UnsafeContinuation<Void, Never>?
     /// The number of this transaction's recipients that are counted in `server.memory`.
-    private var recipients = 0
-    /// The suppression keys that the current RCPT needs from the store. The command stays in the input until `lookedUp` is set.
-    private var keysToLookUp: [String] = []
-    private var lookedUp: StoredSuppressions?
+    private var pendingRecipientCount = 0
+    /// The suppression keys that the current RCPT needs from the store. The command stays in the input until `fetchedSuppressions` is set.
+    private var suppressionKeysToFetch: [String] = []
+    private var fetchedSuppressions: StoredSuppressions?
     let listener: Configuration.Listener
     /// The peer has used XCLIENT, so its TLS certificate is the proxy's and gives the client no rights.
     var isProxy = false
@@ -49,13 +49,13 @@ final class SMTPSession {
     /// The last reply accepted a message.
     private(set) var followsAcceptedMessage = false
     /// The partly received message between two BDAT chunks.
-    var chunked: ArrivingMessage?
+    var partialChunkedMessage: ArrivingMessage?
     /// The current command, for the log.
     var stage: StaticString = "command"
     /// For the log: the address in the command that was just rejected, and the sender and reply of the last rejected MAIL.
     var rejectedPath: Address?
     var rejectedSender: String?
-    var rejectedMail: Reply?
+    var mailCommandRejection: Reply?
     private var isClientRecorded = false
 
     init(
@@ -82,7 +82,7 @@ final class SMTPSession {
         policy.domain = Array(settings.domain.utf8)
         policy.malformed = listener.malformed
         policy.allowsXClient = identity.trust == .proxy
-        policy.sendsReports = server.node.sendsReports
+        policy.offersDSN = server.node.sendsReports
         policy.hold = settings.maximumHold.map { HoldLimit($0, now: Clock.wall()) }
         if listener.authentication != .off {
             policy.authentication = ServerPolicy.Authentication(
@@ -95,20 +95,20 @@ final class SMTPSession {
     }
 
     func run() async {
-        defer { forgetRecipients() }
+        defer { releasePendingRecipients() }
         do {
-            if listener.tls == .implicit { try await beginTLS() }
+            if listener.tls == .implicit { try await startImplicitTLS() }
             try await rejectEarlyTalker()
             write(session.greeting)
             while true {
-                let errors = session.errors
+                let errors = session.errorCount
                 guard let action = answerBufferedCommands() else {
                     try await readCommand()
                     continue
                 }
-                if session.errors > errors { await tarpit() }
+                if session.errorCount > errors { await tarpit() }
                 try await perform(action)
-                if session.isIdle { forgetRecipients() }
+                if session.isIdle { releasePendingRecipients() }
             }
         } catch {
             abandonChunks()
@@ -118,16 +118,18 @@ final class SMTPSession {
 
     func abort() {
         connection.close()
-        endPause()
+        endTarpitDelay()
     }
 
     /// The client may not relay, whether by address, certificate or login.
     var isUntrusted: Bool { identity.trust == .untrusted && !session.mayRelay }
 
     /// Near the connection limit, closes a slow untrusted session to free its slot.
-    func endIfTooSlowForCrowd(at now: Instant) {
-        guard isUntrusted, session.messages == 0, reader.pace.isTooSlowForCrowd(at: now) else { return }
-        refuse(.crowded, at: stage)
+    func closeIfSlowDuringOverload(at now: Instant) {
+        guard isUntrusted, session.acceptedMessageCount == 0, reader.pace.exceedsOverloadTimeout(at: now) else {
+            return
+        }
+        refuse(.serverBusy, at: stage)
         connection.close()
     }
 
@@ -136,11 +138,11 @@ final class SMTPSession {
     /// Answers the buffered commands synchronously, and returns the first action that may suspend. Resuming a task
     /// costs more than handling a command.
     private func answerBufferedCommands() -> ServerSession.Action? {
-        let errors = session.errors
+        let errors = session.errorCount
         while let action = bufferedAction() {
-            guard case .reply(let reply, _) = action, session.errors == errors else { return action }
+            guard case .reply(let reply, _) = action, session.errorCount == errors else { return action }
             answer(reply)
-            if session.isIdle { forgetRecipients() }
+            if session.isIdle { releasePendingRecipients() }
         }
         return nil
     }
@@ -158,7 +160,7 @@ final class SMTPSession {
         let found = connection.input.withUnreadBytes { scanner.next(in: $0, from: 0) }
         guard let action = action(found) else { return nil }
         // Do not restart the timeout between BDAT chunks: it applies to the whole message.
-        if chunked == nil { reader.pace.beginCommand() }
+        if partialChunkedMessage == nil { reader.pace.beginCommand() }
         return action
     }
 
@@ -171,7 +173,7 @@ final class SMTPSession {
     private func action(_ found: CommandLineScanner.Found) -> ServerSession.Action? {
         switch found {
         case .line(let range, let next):
-            if server.drainStage >= .endingAtChecks, endsAtCheck(range, next: next) { return nil }
+            if server.drainStage >= .endingAtNoopOrReset, closeIfNoopOrReset(range, next: next) { return nil }
             followsAcceptedMessage = false
             stage = connection.input.withUnreadBytes { SMTPSession.stage(of: $0, from: range.lowerBound) }
             if let refusal = quarantineReply(for: range) { return .close(refusal) }
@@ -179,17 +181,17 @@ final class SMTPSession {
             let action = connection.input.withUnreadBytes { bytes in
                 session.receive(
                     line: UnsafeRawBufferPointer(rebasing: bytes[range]), isFollowed: next < bytes.count,
-                    mailRefusal: { expiry(after: age) ?? senderReply(for: $0) },
+                    mailRefusal: { sessionExpiryReply(after: age) ?? senderReply(for: $0) },
                     recipientRefusal: { recipientReply(for: $0) },
                     reportRefusal: { server.node.reportAddressReply(for: $0) })
             }
-            guard keysToLookUp.isEmpty else { return nil }
-            lookedUp = nil
+            guard suppressionKeysToFetch.isEmpty else { return nil }
+            fetchedSuppressions = nil
             if action.isRejection {
                 rejectedPath = connection.input.withUnreadBytes { SMTPSession.path(in: $0[range]) }
             }
             connection.input.consume(next)
-            if chunked != nil, !session.awaitsChunk { abandonChunks() }
+            if partialChunkedMessage != nil, !session.awaitsChunk { abandonChunks() }
             return action
         case .overlong(let next):
             connection.input.consume(next)
@@ -205,13 +207,13 @@ final class SMTPSession {
 
     private func quarantineReply(for line: Range<Int>) -> Reply? {
         // A command is handled again after its suppression lookup, and the quarantine must see it only once.
-        guard lookedUp == nil else { return nil }
+        guard fetchedSuppressions == nil else { return nil }
         return connection.input.withUnreadBytes { quarantine.refusal(of: .init(rebasing: $0[line]), in: session) }
     }
 
     /// The rejection for MAIL, or nil. It must not access `session`, because it is called while `session` is being mutated.
     private func senderReply(for sender: Address?) -> Reply? {
-        if let refusal = server.node.admission() { return refusal }
+        if let refusal = server.node.admissionRefusal() { return refusal }
         if login != nil {
             guard let account = validLogin()?.user else { return .userRemoved }
             if let refusal = server.logins.senderReply(for: sender, from: account) { return refusal }
@@ -221,62 +223,64 @@ final class SMTPSession {
     }
 
     private func recipientReply(for address: Address) -> Reply? {
-        guard server.memory.recipients < SessionMemory.maximumRecipients else { return .tooManyPendingRecipients }
-        if lookedUp == nil {
-            keysToLookUp = server.node.suppressionKeys(of: address)
-            if !keysToLookUp.isEmpty { return ServerSession.undecided }
+        guard server.memory.recipientCount < SessionMemory.maximumRecipients else { return .tooManyPendingRecipients }
+        if fetchedSuppressions == nil {
+            suppressionKeysToFetch = server.node.suppressionKeys(of: address)
+            if !suppressionKeysToFetch.isEmpty { return ServerSession.recipientCheckPending }
         }
-        if let refusal = server.node.blockedRecipientReply(for: address, stored: lookedUp ?? StoredSuppressions())
+        if let refusal = server.node.blockedRecipientReply(
+            for: address, stored: fetchedSuppressions ?? StoredSuppressions())
             ?? server.pipeline.policyReply(for: address) ?? server.recipientLimitReply(for: identity)
         {
             return refusal
         }
-        recipients += 1
-        server.memory.recipients += 1
+        pendingRecipientCount += 1
+        server.memory.recipientCount += 1
         return nil
     }
 
-    private func forgetRecipients() {
-        server.memory.recipients -= recipients
-        recipients = 0
+    private func releasePendingRecipients() {
+        server.memory.recipientCount -= pendingRecipientCount
+        pendingRecipientCount = 0
     }
 
     /// Waits until `bufferedAction` can make progress.
     private func readCommand() async throws {
-        if !keysToLookUp.isEmpty {
-            lookedUp = await server.node.lookUpSuppressions(keysToLookUp)
-            keysToLookUp = []
+        if !suppressionKeysToFetch.isEmpty {
+            fetchedSuppressions = await server.node.lookUpSuppressions(suppressionKeysToFetch)
+            suppressionKeysToFetch = []
             return
         }
         if session.isIdle, let closingReply { try close(closingReply) }
         isWaitingForCommand = true
         defer { isWaitingForCommand = false }
         do throws(ConnectionError) {
-            return try await reader.read(from: connection, until: readLimit)
+            return try await reader.read(from: connection, until: readDeadline)
         } catch {
             guard error == .timedOut else { throw error }
         }
-        if !connection.input.isEmpty { try refuseSlowness(at: "command") }
-        try close(session.isIdle ? closingReply ?? .silent : .silent)
+        if !connection.input.isEmpty { try closeAsTooSlow(at: "command") }
+        try close(session.isIdle ? closingReply ?? .idleTimeout : .idleTimeout)
     }
 
-    func refuseSlowness(at stage: StaticString) throws {
+    func closeAsTooSlow(at stage: StaticString) throws {
         logRejection(.tooSlow, stage)
         try close(.tooSlow)
     }
 
     /// The latest deadline for any read. It enforces the session's maximum age, even if the client never times out.
-    var readLimit: Instant {
-        maximumAge.map { openedAt + $0 + (session.isIdle ? .zero : ClientPace.transaction) } ?? .distantFuture
+    var readDeadline: Instant {
+        maximumAge.map { openedAt + $0 + (session.isIdle ? .zero : ClientPace.transactionGracePeriod) }
+            ?? .distantFuture
     }
 
     /// The reply that ends the session if no further transaction may begin; otherwise nil. An open transaction is completed first.
     private var closingReply: Reply? {
-        if let expiry = expiry(after: maximumAge) { return expiry }
+        if let expiry = sessionExpiryReply(after: maximumAge) { return expiry }
         if followsAcceptedMessage, server.drainStage >= .endingAfterMessages { return .shuttingDown }
         let limit =
             server.settings.maximumMessagesPerSession ?? (session.mayRelay ? .max : Self.untrustedLimits.messages)
-        return session.messages >= limit ? .tooManyMessages : nil
+        return session.acceptedMessageCount >= limit ? .tooManyMessages : nil
     }
 
     private var maximumAge: Duration? {
@@ -284,7 +288,7 @@ final class SMTPSession {
     }
 
     /// The reply that ends a drained or expired session. It must not access `session`, which is being mutated during the call.
-    private func expiry(after age: Duration?) -> Reply? {
+    private func sessionExpiryReply(after age: Duration?) -> Reply? {
         if server.drainStage == .closed { return .shuttingDown }
         return age.flatMap { Clock.instant() - openedAt >= $0 ? .sessionTooOld : nil }
     }
@@ -301,19 +305,19 @@ final class SMTPSession {
             write(answer)
             if answer.code >= 400 { logRejection(answer, "content", envelope) }
         case .collectChunk(let envelope, let chunk):
-            if chunked == nil { reader.pace.beginContent() }
+            if partialChunkedMessage == nil { reader.pace.beginContent() }
             let answer = try await collect(chunk, envelope)
             if chunk.isLast, let answer { finishMessage(answer) } else { session.chunkEnded(refusal: answer) }
-            if chunked == nil { reader.pace.beginCommand() }
+            if partialChunkedMessage == nil { reader.pace.beginCommand() }
             write(answer ?? .chunkOk(chunk.count))
             if let answer, answer.code >= 400 { logRejection(answer, "content", envelope) }
         case .skipChunk(let count, let reply):
             reader.pace.beginContent()
-            try await skip(count)
+            try await discardBytes(count)
             reader.pace.beginCommand()
             write(reply)
             logRejection(reply, stage)
-        case .startOver(let override): try startOver(override)
+        case .startOver(let override): try applyXClient(override)
         case .startTLS(let reply): try await startTLS(reply)
         case .authenticate(let mechanism, let initial): try await logIn(by: mechanism, initial: initial)
         // This action occurs only during AUTH, where `ask` consumes it before it gets here.
@@ -327,7 +331,7 @@ final class SMTPSession {
     private func finishMessage(_ reply: Reply) {
         session.messageEnded(reply)
         followsAcceptedMessage = reply.code < 400
-        server.lastMessage = Clock.instant()
+        server.lastMessageAt = Clock.instant()
         guard !isClientRecorded else { return }
         isClientRecorded = true
         if user.isEmpty, session.mayRelay { server.recordRelayClient(client) }
@@ -349,23 +353,23 @@ final class SMTPSession {
     }
 
     /// Handles XCLIENT: the named client gets the rights and limits that it would have on a direct connection.
-    private func startOver(_ override: ClientOverride) throws {
+    private func applyXClient(_ override: ClientOverride) throws {
         user = override.login.value.map { String(decoding: $0, as: UTF8.self) } ?? ""
         // A client that the proxy authenticated gets the limits of the local user with that name, if there is one.
         login = server.logins.logins(named: user).first
-        (isClientRecorded, loginCheck) = (false, nil)
+        (isClientRecorded, loginValidity) = (false, nil)
         if let named = override.client {
             var fields: [LogWriter.Field] = [
                 .init("client", named.description), .init("via", connection.peer.description),
             ]
             if let destination = override.destination { fields.append(.init("to", destination)) }
             server.log.log("connected", .debug, fields)
-            if let refusal = server.exchange(&identity, for: named, isAuthenticated: !user.isEmpty) {
+            if let refusal = server.replaceIdentity(&identity, for: named, isAuthenticated: !user.isEmpty) {
                 refuse(refusal, at: "connect")
                 throw End.closed
             }
         }
-        quarantine.rename(client.host)
+        quarantine.setClientAddress(client.host)
         var policy = session.policy
         // The proxy may now forward the client's own commands. So keep XCLIENT allowed only if the client is itself listed as a
         // proxy and has no login.
@@ -401,9 +405,9 @@ final class SMTPSession {
 
 extension Reply {
     fileprivate static let sessionTooOld = Reply(421, 4, 3, 2, "Maximum session time reached; connect again")
-    fileprivate static let silent = Reply(421, 4, 4, 2, "Idle timeout; closing connection")
+    fileprivate static let idleTimeout = Reply(421, 4, 4, 2, "Idle timeout; closing connection")
     fileprivate static let tooSlow = Reply(421, 4, 4, 2, "Data is arriving too slowly; closing connection")
-    fileprivate static let crowded = Reply(
+    fileprivate static let serverBusy = Reply(
         421, 4, 3, 2, "Server is busy; closing idle connection")
     fileprivate static let tooManyPendingRecipients = Reply(
         452, 4, 3, 1, "Too many recipients pending on this server; try again later")

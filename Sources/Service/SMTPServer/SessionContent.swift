@@ -13,16 +13,16 @@ extension SMTPSession {
     private func makeArrivingMessage(_ envelope: Envelope) -> ArrivingMessage {
         let isReport = session.isForReports(envelope)
         var collector = ContentCollector(
-            maximumSize: session.maximumMessageSize, headerFields: isReport ? [] : server.pipeline.headerFields,
+            maximumSize: session.maximumMessageSize, headerFields: isReport ? [] : server.pipeline.collectedFieldNames,
             body: envelope.body, malformed: session.mayRelay ? listener.malformed : .reject)
         // GMX sends bounces with overlong header lines.
         if isReport, listener.malformed == .repair { collector.tolerateLongHeaderLines() }
         return ArrivingMessage(
             isReport ? .report : .mail, collector, envelope, in: server.pipeline,
-            rewrite: isReport ? nil : rewrite(envelope))
+            rewrite: isReport ? nil : matchingRewrite(envelope))
     }
 
-    private func rewrite(_ envelope: Envelope) -> Configuration.Rewrite? {
+    private func matchingRewrite(_ envelope: Envelope) -> Configuration.Rewrite? {
         server.pipeline.rewrites.matching(
             user: user, sender: envelope.reversePath, client: clientName, recipients: envelope.recipients)
     }
@@ -37,12 +37,12 @@ extension SMTPSession {
 
     /// Receives one BDAT chunk. Returns nil if it was accepted and more follow.
     func collect(_ chunk: Chunk, _ envelope: Envelope) async throws -> Reply? {
-        let message = chunked.take() ?? makeArrivingMessage(envelope)
+        let message = partialChunkedMessage.take() ?? makeArrivingMessage(envelope)
         let answer: Reply?
         do {
             if chunk.count > 0 {
                 try await receive(message, chunk: chunk.count)
-                await message.makeRoom()
+                await message.spillToSpoolIfNeeded()
             }
             if chunk.isLast { message.endChunks() }
             answer = chunk.isLast ? await accept(message, envelope) : message.refusal
@@ -53,24 +53,24 @@ extension SMTPSession {
         if chunk.isLast || answer != nil {
             message.release()
         } else {
-            chunked = message
+            partialChunkedMessage = message
         }
         return answer
     }
 
     /// Reads a BDAT chunk of this size or, without one, the content after DATA.
     private func receive(_ message: ArrivingMessage, chunk: UInt64?) async throws {
-        let (reader, end, pipeline) = (reader, readLimit, server.pipeline)
-        (reader.message, reader.restOfChunk) = (message, chunk)
+        let (reader, end, pipeline) = (reader, readDeadline, server.pipeline)
+        (reader.message, reader.remainingChunkBytes) = (message, chunk)
         reader.activity = quarantine.scope.activity
         defer { reader.message = nil }
         @Sendable func receive(_ connection: Connection) async throws(ConnectionError) -> Bool {
             try await reader.receive(from: connection, until: end, pipeline)
         }
         do throws(ConnectionError) {
-            // Read untrusted clients on the session's own loop, because `endIfTooSlowForCrowd` checks their data rate there.
+            // Read untrusted clients on the session's own loop, because `closeIfSlowDuringOverload` checks their data rate there.
             while try await !(isUntrusted ? receive(connection) : connection.withSocket(receive)) {
-                await message.makeRoom()
+                await message.spillToSpoolIfNeeded()
             }
         } catch {
             try endContent(after: error)
@@ -79,10 +79,10 @@ extension SMTPSession {
 
     /// Discards a message whose last chunk will not arrive.
     func abandonChunks() {
-        chunked.take()?.release()
+        partialChunkedMessage.take()?.release()
     }
 
-    func skip(_ count: UInt64) async throws {
+    func discardBytes(_ count: UInt64) async throws {
         var rest = count
         while rest > 0 {
             if connection.input.isEmpty { try await readContent() }
@@ -94,14 +94,14 @@ extension SMTPSession {
 
     private func readContent() async throws {
         do throws(ConnectionError) {
-            try await reader.readContent(from: connection, until: readLimit, server.pipeline)
+            try await reader.readContent(from: connection, until: readDeadline, server.pipeline)
         } catch {
             try endContent(after: error)
         }
     }
 
     private func endContent(after error: ConnectionError) throws {
-        if error == .timedOut { try refuseSlowness(at: "content") }
+        if error == .timedOut { try closeAsTooSlow(at: "content") }
         throw error
     }
 
@@ -113,7 +113,7 @@ extension SMTPSession {
         let content: Submission.Content
         do throws(ArrivingMessage.Refusal) {
             try await message.validate(envelope)
-            if account?.obeysProviderHeaders == true || needsRequest(message, envelope),
+            if account?.obeysProviderHeaders == true || needsSendingAPI(message, envelope),
                 !session.isForReports(envelope),
                 let reply = try await applyControlHeaders(of: message, envelope, account)
             {
@@ -136,7 +136,7 @@ extension SMTPSession {
     }
 
     /// Whether the message must go through the sending API, for tracking or Baton's options. Never for bounces or untrusted mail.
-    private func needsRequest(_ message: ArrivingMessage, _ envelope: Envelope) -> Bool {
+    private func needsSendingAPI(_ message: ArrivingMessage, _ envelope: Envelope) -> Bool {
         let isTracked = server.pipeline.isTracked(user: user)
         return (isTracked || message.hasOptionFields) && envelope.reversePath != nil && session.mayRelay
     }
@@ -147,16 +147,17 @@ extension SMTPSession {
     ) async throws(ArrivingMessage.Refusal) -> Reply? {
         guard let handler = server.pipeline.controlHeaders else { return Reply(451, 4, 3, 2, "Starting, try again") }
         let names =
-            needsRequest(message, envelope) ? nil : handler.fieldNames(isTracking: server.pipeline.tracking.url != nil)
+            needsSendingAPI(message, envelope)
+            ? nil : handler.fieldNames(isTracking: server.pipeline.tracking.url != nil)
         guard let content = try await message.content(ifHeaderHas: names, envelope) else { return nil }
         var envelope = envelope
-        server.addressPostmaster(in: &envelope)
+        server.qualifyPostmaster(in: &envelope)
         login?.applyPriority(to: &envelope)
-        let mail = ControlledMail(
+        let mail = MailWithControlHeaders(
             content, headerSize: message.summary.headerSize, envelope, by: account, client: clientName,
             trace: ReceivedField(session: session, envelope: envelope, id: ULID(high: 0, low: 0), time: Clock.wall()),
             maximumSize: Int(clamping: session.maximumMessageSize),
-            keyField: server.settings.idempotencyHeader.lowercased())
+            idempotencyHeaderName: server.settings.idempotencyHeader.lowercased())
         let client = ClientPresence()
         connection.whenPeerEnds = { client.isGone.store(true, ordering: .relaxed) }
         defer { connection.whenPeerEnds = nil }
@@ -179,11 +180,11 @@ extension SMTPSession {
         let trace = ReceivedField(session: session, envelope: envelope, id: id.ulid, time: time)
         var prefix: [UInt8] = []
         trace.appendPrefix(for: summary, hidesClient: server.pipeline.settings.hideClient, to: &prefix)
-        summary.name(by: trace)
+        summary.assignMissingMessageID(by: trace)
         var envelope = envelope
-        server.addressPostmaster(in: &envelope)
+        server.qualifyPostmaster(in: &envelope)
         login?.applyPriority(to: &envelope)
-        if let sender = rewrite(envelope)?.envelopeSender {
+        if let sender = matchingRewrite(envelope)?.envelopeSender {
             envelope.reversePath = envelope.reversePath.map(sender.completed)
         }
         // Many clients declare SMTPUTF8 for every message. The flag is kept only for a header that needs it.
@@ -205,7 +206,7 @@ private final class ClientPresence: Sendable {
 
 extension SMTPServer {
     /// Replaces a bare `postmaster` recipient with the configured address (RFC 5321 §4.5.1).
-    fileprivate func addressPostmaster(in envelope: inout Envelope) {
+    fileprivate func qualifyPostmaster(in envelope: inout Envelope) {
         guard !envelope.recipients.allSatisfy(\.hasDomain), !settings.postmaster.isEmpty else { return }
         let postmaster = Address(parsed: Array(settings.postmaster.utf8))
         envelope.recipients = envelope.recipients.map { $0.hasDomain ? $0 : postmaster }

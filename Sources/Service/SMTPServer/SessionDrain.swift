@@ -12,9 +12,9 @@ package enum DrainStage: Comparable, Sendable {
     /// The node reports that it is not ready, and changes nothing else.
     case announced
     /// The load balancers have noticed the drain, so idle sessions are closed.
-    case noticed
+    case noticedByBalancers
     /// A session ends when its client checks the connection with NOOP or RSET.
-    case endingAtChecks
+    case endingAtNoopOrReset
     /// A session ends right after its next message, when a client that pauses between messages is least likely to be sending.
     case endingAfterMessages
     /// The listeners are closed, and no new transaction may begin.
@@ -25,14 +25,14 @@ package struct BusySession: Sendable {
     package let listener: String
     package let client: String
     package let user: String
-    package let messages: Int
+    package let messageCount: Int
 }
 
 extension SMTPServer {
     /// Advances the drain to this stage, and closes the idle sessions that the stage allows to be closed.
     package func drain(to stage: DrainStage = .closed) {
         drainStage = stage
-        guard drainStage >= .noticed else { return }
+        guard drainStage >= .noticedByBalancers else { return }
         if drainStage == .closed {
             pipeline.isDraining = true
             stopListening()
@@ -56,7 +56,7 @@ extension SMTPServer {
         let first = all.sorted { $0.openedAt < $1.openedAt }.prefix(limit).map {
             BusySession(
                 listener: $0.listener.address.description, client: $0.client.host, user: $0.user,
-                messages: $0.session.messages)
+                messageCount: $0.session.acceptedMessageCount)
         }
         return (first, all.count)
     }
@@ -65,7 +65,7 @@ extension SMTPServer {
 extension SMTPSession {
     fileprivate func endIfIdle(at now: Instant) {
         let isClosed = server.drainStage == .closed
-        if isClosed { endPause() }
+        if isClosed { endTarpitDelay() }
         guard isWaitingForCommand, session.isIdle, let since = reader.pace.waitsSince else { return }
         if isClosed || reader.pauses.isIdle(since: since, at: now) { interrupt() }
     }
@@ -78,7 +78,7 @@ extension SMTPSession {
     }
 
     /// If the command only checks the connection (NOOP, RSET), ends the session so that the client reconnects, and returns true.
-    func endsAtCheck(_ line: Range<Int>, next: Int) -> Bool {
+    func closeIfNoopOrReset(_ line: Range<Int>, next: Int) -> Bool {
         // Closing with unread input would reset the connection, which can discard earlier replies.
         guard session.isIdle, line.count == 4, next == connection.input.count else { return false }
         let verb = connection.input.withUnreadBytes { $0[line].map { $0 & 0xdf } }

@@ -34,11 +34,11 @@ extension SMTPSession {
         var rejection = rejection
         var kind: SenderActivity.Refusal = reply.isAboutAccess ? .access : .other
         switch rejection.stage.description {
-        case "mail": rejectedMail = reply
+        case "mail": mailCommandRejection = reply
         case "rcpt" where session.isIdle:
             // A pipelining client sends RCPT even though MAIL has failed, so record the reason for the MAIL rejection.
-            guard let cause = rejectedMail else { return }
-            (rejection.code, rejection.reason, kind) = (cause.code, cause.description, .detail)
+            guard let cause = mailCommandRejection else { return }
+            (rejection.code, rejection.reason, kind) = (cause.code, cause.description, .recipientAfterRejectedMail)
         case "rcpt": if session.mayRelay, !reply.isTransient { kind = .other }
         case "content": break
         default: return

@@ -17,8 +17,8 @@ struct SessionQuarantine {
     }
 
     /// Switches to the real client's address, after a proxy has sent it with XCLIENT.
-    mutating func rename(_ client: String) {
-        scope.name(client)
+    mutating func setClientAddress(_ client: String) {
+        scope.setClientName(client)
         digest = ItemDigest(client: client)
     }
 

@@ -20,23 +20,24 @@ extension SMTPSession {
     }
 
     /// TLS from the first byte (RFC 8314 §3).
-    func beginTLS() async throws {
+    func startImplicitTLS() async throws {
         guard let timeout = server.handshakes.begin() else { return connection.close() }
         let info = try await handshake(within: timeout) { tls, check, deadline throws(ConnectionError) in
-            try await connection.beginTLS(server: tls, clients: check, deadline: deadline)
+            try await connection.startImplicitTLS(server: tls, clients: check, deadline: deadline)
         }
         session = ServerSession(policy: session.policy, client: ClientInfo(address: client.host, tls: info))
     }
 
     private func handshake(
         within timeout: Duration,
-        _ go: (TLSServerContext, TLSClientCheck?, Instant) async throws(ConnectionError) -> Void
+        _ go: (TLSServerContext, ClientCertificatePolicy?, Instant) async throws(ConnectionError) -> Void
     ) async throws -> SMTP.TLSInfo {
         var isDone = false
         defer { server.handshakes.end(isDone: isDone) }
         guard let tls = server.tls else { throw End.closed }
         do throws(ConnectionError) {
-            try await go(tls.context(for: listener), tls.check(at: listener.address), Clock.instant() + timeout)
+            try await go(
+                tls.context(for: listener), tls.certificateCheck(at: listener.address), Clock.instant() + timeout)
         } catch {
             server.log.log(
                 "tls-failed", .info, [.init("client", client.host), .init("reason", error.description)])

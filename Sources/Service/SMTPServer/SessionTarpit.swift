@@ -5,7 +5,7 @@ internal import SMTP
 /// Defences against clients that talk before the greeting, or that make many errors.
 extension SMTPSession {
     /// The delay before the greeting: long enough to catch a client that sends at once, and too short for others to notice.
-    private static let silenceBeforeGreeting = Duration.milliseconds(100)
+    private static let greetingDelay = Duration.milliseconds(100)
 
     /// Rejects an untrusted client that talks before the greeting. Real mail software waits for it (RFC 5321 §4.3.1).
     /// Clients that may relay are greeted at once.
@@ -13,7 +13,7 @@ extension SMTPSession {
         guard identity.trust == .untrusted, server.settings.earlyTalkers == .refuse else { return }
         if connection.input.isEmpty {
             do throws(ConnectionError) {
-                guard try await connection.readMore(deadline: Clock.instant() + SMTPSession.silenceBeforeGreeting)
+                guard try await connection.readMore(deadline: Clock.instant() + SMTPSession.greetingDelay)
                 else { throw .closed }
             } catch {
                 guard error == .timedOut else { throw error }
@@ -29,14 +29,14 @@ extension SMTPSession {
     func tarpit() async {
         guard isUntrusted else { return }
         server.countError(of: identity)
-        let delay = Tarpit.delay(errors: session.errors, longest: server.settings.tarpit)
+        let delay = Tarpit.delay(errors: session.errorCount, longest: server.settings.tarpit)
         guard delay > .zero, connection.isOpen, server.drainStage != .closed else { return }
-        let timer = connection.loop.timer(at: Clock.instant() + delay) { [weak self] in self?.endPause() }
+        let timer = connection.loop.timer(at: Clock.instant() + delay) { [weak self] in self?.endTarpitDelay() }
         await withUnsafeContinuation { tarpitContinuation = $0 }
         connection.loop.cancel(timer)
     }
 
-    func endPause() {
+    func endTarpitDelay() {
         let continuation = tarpitContinuation
         tarpitContinuation = nil
         continuation?.resume()

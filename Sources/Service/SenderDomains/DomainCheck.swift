@@ -8,11 +8,11 @@ package import SMTP
 package struct DomainCheck {
     /// The domain to check, in lower case.
     let domain: String
-    let sending: SendingAnswer
+    let sendingSetup: SendingAnswer
     let lookUp: SenderPolicy.LookUp
     /// Fetches the domain's MTA-STS policy from the web server at an address. Nil leaves it unchecked.
     let fetch: FetchPolicy?
-    package private(set) var lines: [DomainAnswer.Line] = []
+    package private(set) var findings: [DomainAnswer.Line] = []
     /// Whether SPF passes, by upstream, and whether each key's signatures verify. What is unknown has no entry.
     var passesSPF: [String: Bool] = [:]
     private var isKeyVerified: [SendingAnswer.Key: Bool] = [:]
@@ -25,62 +25,62 @@ package struct DomainCheck {
     ) {
         self.fetch = fetch
         self.domain = domain
-        self.sending = sending
+        self.sendingSetup = sending
         self.lookUp = lookUp
     }
 
     package mutating func run() async -> DomainAnswer {
         await checkAuthentication()
-        await checkExchanges()
-        await checkTransport()
+        await checkMXRecords()
+        await checkTransportSecurity()
         return answer
     }
 
     /// The findings so far.
-    package var answer: DomainAnswer { DomainAnswer(domain: domain, lines: lines, silent: sending.silent) }
+    package var answer: DomainAnswer { DomainAnswer(domain: domain, lines: findings, silent: sendingSetup.silent) }
 
     /// Checks DKIM, SPF and DMARC, which decide whether the domain's own mail is accepted.
     package mutating func checkAuthentication() async {
-        await checkKeys()
-        for sender in senders { await checkPolicy(of: sender.domain, sender.upstreams) }
+        await checkDKIMKeys()
+        for sender in upstreamsBySenderDomain { await checkSPF(of: sender.domain, sender.upstreams) }
         for upstream in upstreams where upstream.replacesSender {
             addFinding(
                 .pass, "spf", "\(upstream.name) replaces the envelope sender, so SPF is set up at that provider")
         }
-        await checkAlignment()
+        await checkDMARC()
     }
 
-    mutating func addUnknown(_ check: String, _ text: String, publish record: ZoneRecord? = nil) {
-        lines.append(.init(check: check, result: .warn, text: "unknown: " + text, record: record, unknown: true))
+    mutating func addInconclusiveFinding(_ check: String, _ text: String, publish record: ZoneRecord? = nil) {
+        findings.append(.init(check: check, result: .warn, text: "unknown: " + text, record: record, unknown: true))
     }
 
     mutating func addCertainFailure(_ check: String, _ text: String, publish record: ZoneRecord? = nil) {
-        lines.append(.init(check: check, result: .fail, text: text, record: record, certain: true))
+        findings.append(.init(check: check, result: .fail, text: text, record: record, certain: true))
     }
 
     mutating func addFinding(
         _ result: ExaminationAnswer.Result, _ check: String, _ text: String, publish record: ZoneRecord? = nil
     ) {
-        lines.append(.init(check: check, result: result, text: text, record: record))
+        findings.append(.init(check: check, result: result, text: text, record: record))
     }
 
     /// Returns the TXT records at `name` that start with `beginning`. If the lookup fails, it records an unknown result
     /// and returns nil.
-    mutating func texts(at name: String, _ check: String, beginning: String) async -> [String]? {
+    mutating func lookUpTXTRecords(at name: String, _ check: String, beginning: String) async -> [String]? {
         do throws(DNSError) {
             let answer = try await lookUp(name, .txt)
             return answer.texts.map { String(decoding: $0, as: UTF8.self) }.filter {
                 $0.lowercased().hasPrefix(beginning.lowercased())
             }
         } catch {
-            addUnknown(check, "\(error)")
+            addInconclusiveFinding(check, "\(error)")
             return nil
         }
     }
 
     private var upstreams: [SendingAnswer.Upstream] {
         var names: Set<String> = []
-        return sending.nodes.flatMap(\.upstreams).filter { names.insert($0.name).inserted }
+        return sendingSetup.nodes.flatMap(\.upstreams).filter { names.insert($0.name).inserted }
     }
 
     /// The domain of Baton's MAIL FROM address at this upstream.
@@ -89,7 +89,7 @@ package struct DomainCheck {
     }
 
     /// The upstreams that keep the MAIL FROM address, grouped by its domain, which is the domain that SPF checks.
-    private var senders: [(domain: String, upstreams: [SendingAnswer.Upstream])] {
+    private var upstreamsBySenderDomain: [(domain: String, upstreams: [SendingAnswer.Upstream])] {
         var result: [(domain: String, upstreams: [SendingAnswer.Upstream])] = []
         for upstream in upstreams where !upstream.replacesSender {
             let sender = senderDomain(at: upstream)
@@ -102,18 +102,18 @@ package struct DomainCheck {
 
     // MARK: DKIM
 
-    private mutating func checkKeys() async {
+    private mutating func checkDKIMKeys() async {
         var keys: [SendingAnswer.Key] = []
-        for key in sending.nodes.flatMap(\.keys) where !keys.contains(key) { keys.append(key) }
-        for key in sending.pending ?? [] { await check(key, isPending: true) }
-        if keys.isEmpty, sending.pending == nil {
+        for key in sendingSetup.nodes.flatMap(\.keys) where !keys.contains(key) { keys.append(key) }
+        for key in sendingSetup.pending ?? [] { await check(key, isPending: true) }
+        if keys.isEmpty, sendingSetup.pending == nil {
             addFinding(
                 .warn, "dkim",
                 "no node has a key for \(domain): its mail goes out unsigned, unless an upstream signs it. To create a key, run: "
                     + "baton domain add \(domain)")
         }
         for key in keys {
-            let lacking = sending.nodes.filter { !$0.keys.contains(key) }.map(\.name)
+            let lacking = sendingSetup.nodes.filter { !$0.keys.contains(key) }.map(\.name)
             if !lacking.isEmpty {
                 addFinding(
                     .fail, "dkim",
@@ -128,7 +128,7 @@ package struct DomainCheck {
         let record = ZoneRecord(name: key.record, value: key.text)
         let answer: DNSAnswer
         do throws(DNSError) { answer = try await lookUp(key.record, .txt) } catch {
-            return addUnknown("dkim", "\(error)")
+            return addInconclusiveFinding("dkim", "\(error)")
         }
         isKeyVerified[key] = false
         switch KeyRecord(text: key.text).publication(among: answer.texts) {
@@ -156,8 +156,8 @@ package struct DomainCheck {
 
     /// Checks DMARC alignment (RFC 7489): the From domain must match that of a valid DKIM signature, or of an envelope
     /// sender that passes SPF.
-    private mutating func checkAlignment() async {
-        guard let (place, organization, records) = await policyRecords() else { return }
+    private mutating func checkDMARC() async {
+        guard let (place, organization, records) = await lookUpDMARCRecords() else { return }
         guard let text = records.first else {
             return addFinding(
                 .fail, "dmarc",
@@ -173,7 +173,7 @@ package struct DomainCheck {
         func isAligned(_ other: String, _ tag: String) -> Bool {
             tags[tag] == "s" ? other == domain : other == organization || other.hasSuffix("." + organization)
         }
-        let keys = sending.nodes.flatMap(\.keys).filter { isAligned($0.domain, "adkim") }.map { isKeyVerified[$0] }
+        let keys = sendingSetup.nodes.flatMap(\.keys).filter { isAligned($0.domain, "adkim") }.map { isKeyVerified[$0] }
         let byDKIM: Bool? = keys.contains(true) ? true : keys.contains(nil) ? nil : false
         let found = "\(policy == "none" ? "p=none (monitoring only)" : "p=\(policy)") at _dmarc.\(place)"
         let outcomes = Dictionary(grouping: upstreams) { upstream in
@@ -190,11 +190,11 @@ package struct DomainCheck {
 
     /// How DMARC ends for the mail through one upstream.
     private enum Alignment: CaseIterable {
-        case fails, dependsOnProvider, unknown, onlySPF, dkim, both
+        case fails, dependsOnProvider, unknown, onlySPF, dkim, dkimAndSPF
 
         init(byDKIM: Bool?, bySPF: Bool?, isRelayed: Bool) {
             switch (byDKIM, bySPF) {
-            case (true, true): self = .both
+            case (true, true): self = .dkimAndSPF
             case (true, _): self = .dkim
             case (false, true): self = .onlySPF
             case (false, false): self = isRelayed ? .dependsOnProvider : .fails
@@ -205,15 +205,16 @@ package struct DomainCheck {
 
     private mutating func report(_ outcome: Alignment, of mail: String, isEnforced: Bool) {
         switch outcome {
-        case .both: addFinding(.pass, "dmarc", "\(mail) passes: both DKIM and SPF are aligned with the From domain")
+        case .dkimAndSPF:
+            addFinding(.pass, "dmarc", "\(mail) passes: both DKIM and SPF are aligned with the From domain")
         case .dkim: addFinding(.pass, "dmarc", "\(mail) passes by DKIM")
         case .onlySPF:
             addFinding(
                 .warn, "dmarc",
                 "\(mail) has no valid signature by Baton, so it relies on SPF alone and fails if forwarded")
-        case .unknown: addUnknown("dmarc", "\(mail) depends on a check above that could not be completed")
+        case .unknown: addInconclusiveFinding("dmarc", "\(mail) depends on a check above that could not be completed")
         case .dependsOnProvider:
-            addUnknown(
+            addInconclusiveFinding(
                 "dmarc",
                 "\(mail) fails DMARC unless that provider signs for \(domain) or uses an envelope sender in it. "
                     + "Verify the domain there, or publish a key of Baton's: baton domain add \(domain)")
@@ -226,12 +227,14 @@ package struct DomainCheck {
     /// Finds the DMARC records of the domain or its nearest parent. The topmost domain with records is the
     /// organizational domain, within which relaxed alignment holds. This is the DNS tree walk that replaces the public
     /// suffix list in the successor of RFC 9091.
-    private mutating func policyRecords() async -> (place: String, organization: String, records: [String])? {
+    private mutating func lookUpDMARCRecords() async -> (place: String, organization: String, records: [String])? {
         var nearest: (place: String, records: [String])?
         var organization = domain
         var place = domain[...]
         while place.contains(".") {
-            guard let found = await texts(at: "_dmarc.\(place)", "dmarc", beginning: "v=DMARC1") else { return nil }
+            guard let found = await lookUpTXTRecords(at: "_dmarc.\(place)", "dmarc", beginning: "v=DMARC1") else {
+                return nil
+            }
             if let first = found.first, TagList(first)["psd"] != "y" {
                 nearest = nearest ?? (String(place), found)
                 organization = String(place)

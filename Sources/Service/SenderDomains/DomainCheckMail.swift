@@ -4,13 +4,13 @@ internal import SMTP
 
 /// Checks the records for incoming mail (replies and bounces): MX, MTA-STS and TLS-RPT.
 extension DomainCheck {
-    mutating func checkExchanges() async {
-        var domains = Set(sending.nodes.flatMap(\.upstreams).map(senderDomain)).subtracting([domain]).sorted()
+    mutating func checkMXRecords() async {
+        var domains = Set(sendingSetup.nodes.flatMap(\.upstreams).map(senderDomain)).subtracting([domain]).sorted()
         domains.insert(domain, at: 0)
-        for place in domains { await checkExchanges(of: place, isSender: place != domain) }
+        for place in domains { await checkMXRecords(of: place, isSender: place != domain) }
     }
 
-    private mutating func checkExchanges(of place: String, isSender: Bool) async {
+    private mutating func checkMXRecords(of place: String, isSender: Bool) async {
         let purpose = isSender ? "bounces and complaints sent to it" : "replies and bounces"
         do throws(DNSError) {
             let answer = try await lookUp(place, .mx)
@@ -40,16 +40,18 @@ extension DomainCheck {
                 addFinding(lost.count == hosts.count ? .fail : .warn, "mx", "\(place): \(lost.listed()) has no address")
             }
         } catch {
-            addUnknown("mx", "\(error)")
+            addInconclusiveFinding("mx", "\(error)")
         }
     }
 
     /// Checks MTA-STS (RFC 8461) and TLS-RPT (RFC 8460). They protect mail *to* the domain, and are optional.
-    mutating func checkTransport() async {
-        if let found = await texts(at: "_mta-sts.\(domain)", "mta-sts", beginning: "v=STSv1") {
-            await checkStrictTransport(found)
+    mutating func checkTransportSecurity() async {
+        if let found = await lookUpTXTRecords(at: "_mta-sts.\(domain)", "mta-sts", beginning: "v=STSv1") {
+            await checkMTASTS(found)
         }
-        guard let found = await texts(at: "_smtp._tls.\(domain)", "tls-rpt", beginning: "v=TLSRPTv1") else { return }
+        guard let found = await lookUpTXTRecords(at: "_smtp._tls.\(domain)", "tls-rpt", beginning: "v=TLSRPTv1") else {
+            return
+        }
         if let text = found.first, found.count == 1, let place = TagList(text)["rua"], !place.isEmpty {
             addFinding(.pass, "tls-rpt", "TLS failures are reported to \(place)")
         } else if found.isEmpty {
@@ -63,7 +65,7 @@ extension DomainCheck {
         }
     }
 
-    private mutating func checkStrictTransport(_ found: [String]) async {
+    private mutating func checkMTASTS(_ found: [String]) async {
         guard let text = found.first else {
             return addFinding(
                 .warn, "mta-sts",
@@ -86,17 +88,17 @@ extension DomainCheck {
             switch await fetch?(address) {
             case nil: break
             case .failure(let failure): addFinding(.fail, "mta-sts", "senders cannot fetch the policy: \(failure.text)")
-            case .success(let policy): await checkPolicy(policy, id: id)
+            case .success(let policy): await checkSTSPolicy(policy, id: id)
             }
         } catch {
-            addUnknown("mta-sts", "\(error)")
+            addInconclusiveFinding("mta-sts", "\(error)")
         }
     }
 
-    private mutating func checkPolicy(_ policy: STSPolicy, id: String) async {
+    private mutating func checkSTSPolicy(_ policy: STSPolicy, id: String) async {
         var others: [String] = []
         for case .mailExchange(_, let exchange) in (try? await lookUp(domain, .mx))?.records ?? []
-        where !policy.names(exchange) { others.append(exchange) }
+        where !policy.permitsHost(exchange) { others.append(exchange) }
         if !others.isEmpty {
             let effect =
                 policy.mode == .enforce

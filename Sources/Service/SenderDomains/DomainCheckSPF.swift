@@ -16,30 +16,32 @@ extension DomainCheck {
     }
 
     /// The number of a provider's addresses that are tested.
-    private static let samples = 12
+    private static let sampleAddressCount = 12
     /// Reserved addresses that are far apart, so that only a record that authorizes every host covers them all.
     private static let unrelatedHosts = ["192.0.2.1", "198.19.255.254", "100.127.255.254"].compactMap { IPAddress($0) }
 
-    mutating func checkPolicy(of sender: String, _ upstreams: [SendingAnswer.Upstream]) async {
+    mutating func checkSPF(of sender: String, _ upstreams: [SendingAnswer.Upstream]) async {
         let records: [String]
         do throws(DNSError) {
-            records = try await SenderPolicy.record(of: sender, lookUp)
+            records = try await SenderPolicy.spfRecords(of: sender, lookUp)
         } catch {
-            return addUnknown("spf", "\(error)")
+            return addInconclusiveFinding("spf", "\(error)")
         }
         var policy = SenderPolicy(lookUp)
         var missing: [SPFRequirement] = []
         var allowed: [String] = []
         var lookups = 0
         for upstream in upstreams {
-            let needs = await needs(of: upstream)
+            let needs = await spfRequirements(of: upstream)
             var refused: [SPFRequirement] = []
             for need in needs {
                 var passes = true
                 for address in need.addresses where passes {
                     let verdict = await policy.check(address, for: sender)
-                    lookups = max(lookups, verdict.lookups)
-                    if verdict.result == .temporaryError { return addUnknown("spf", "\(sender): \(verdict.reason)") }
+                    lookups = max(lookups, verdict.lookupCount)
+                    if verdict.result == .temporaryError {
+                        return addInconclusiveFinding("spf", "\(sender): \(verdict.reason)")
+                    }
                     if verdict.result == .permanentError {
                         passesSPF[upstream.name] = false
                         return addCertainFailure(
@@ -66,7 +68,7 @@ extension DomainCheck {
             if verdict.result == .permanentError, allowed.isEmpty, missing.isEmpty {
                 let text = "\(sender): receivers get an error (permerror): \(verdict.reason)"
                 // The real address may match a term before the lookup that fails.
-                guard verdict.lookups == 0 else { return addFinding(.fail, "spf", text) }
+                guard verdict.lookupCount == 0 else { return addFinding(.fail, "spf", text) }
                 for upstream in upstreams { passesSPF[upstream.name] = false }
                 return addCertainFailure("spf", text)
             }
@@ -79,7 +81,7 @@ extension DomainCheck {
             let record = ZoneRecord(name: sender, value: SPFText.adding(missing.map(\.term), to: records.first))
             let text = "\(sender) does not authorize \(missing.map(\.sendingHost).listed())"
             if missing.allSatisfy(\.isGuess) {
-                addUnknown(
+                addInconclusiveFinding(
                     "spf", "\(text), but mail may leave it from other addresses: set spf for the upstream, or publish:",
                     publish: record)
             } else {
@@ -98,14 +100,14 @@ extension DomainCheck {
         }
     }
 
-    private mutating func needs(of upstream: SendingAnswer.Upstream) async -> [SPFRequirement] {
-        if upstream.addresses.isEmpty { return sending.nodes.flatMap { ownNeeds(of: $0) } }
-        if upstream.spfTerms.isEmpty { return await guessedNeeds(of: upstream) }
+    private mutating func spfRequirements(of upstream: SendingAnswer.Upstream) async -> [SPFRequirement] {
+        if upstream.addresses.isEmpty { return sendingSetup.nodes.flatMap { directDeliveryRequirements(of: $0) } }
+        if upstream.spfTerms.isEmpty { return await guessedRequirements(of: upstream) }
         var needs: [SPFRequirement] = []
         for term in upstream.spfTerms {
-            let addresses = await samples(of: term)
+            let addresses = await sampleAddresses(of: term)
             if addresses.isEmpty {
-                addUnknown("spf", "\(upstream.name): \(term) resolves to no address")
+                addInconclusiveFinding("spf", "\(upstream.name): \(term) resolves to no address")
             } else {
                 needs.append(SPFRequirement(sendingHost: upstream.name, term: term, addresses: addresses))
             }
@@ -114,7 +116,7 @@ extension DomainCheck {
     }
 
     /// The SPF terms that a node needs in order to deliver directly to MX hosts.
-    private mutating func ownNeeds(of node: SendingAnswer.Node) -> [SPFRequirement] {
+    private mutating func directDeliveryRequirements(of node: SendingAnswer.Node) -> [SPFRequirement] {
         let addresses = node.addresses.compactMap { IPAddress($0) }
         let visible = addresses.filter { !$0.isPrivate }
         if visible.isEmpty {
@@ -129,7 +131,7 @@ extension DomainCheck {
     }
 
     /// The SPF terms for a relay host of an unknown provider, assuming that it sends from the addresses that it listens on.
-    private mutating func guessedNeeds(of upstream: SendingAnswer.Upstream) async -> [SPFRequirement] {
+    private mutating func guessedRequirements(of upstream: SendingAnswer.Upstream) async -> [SPFRequirement] {
         var addresses: [IPAddress] = []
         for host in upstream.hosts {
             if let address = IPAddress(host) {
@@ -153,7 +155,7 @@ extension DomainCheck {
     }
 
     /// Returns sample addresses that an SPF term allows, one from each range.
-    private func samples(of term: String) async -> [IPAddress] {
+    private func sampleAddresses(of term: String) async -> [IPAddress] {
         guard let record = try? SPFRecord("v=spf1 \(term)") else { return [] }
         var found: [IPAddress] = []
         var rest = [record]
@@ -172,11 +174,11 @@ extension DomainCheck {
             }
             for domain in domains {
                 lookups += 1
-                let texts = (try? await SenderPolicy.record(of: domain, lookUp)) ?? []
+                let texts = (try? await SenderPolicy.spfRecords(of: domain, lookUp)) ?? []
                 rest += texts.compactMap { try? SPFRecord($0) }
             }
         }
-        let step = max(1, found.count / DomainCheck.samples)
+        let step = max(1, found.count / DomainCheck.sampleAddressCount)
         return stride(from: 0, to: found.count, by: step).map { found[$0] }
     }
 }

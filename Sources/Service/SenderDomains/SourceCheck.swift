@@ -22,7 +22,7 @@ package struct SourceCheck {
     package func reverseDNS(helos: [String]) async -> Finding {
         var names: [String] = []
         do throws(DNSError) {
-            let answer = try await lookUp(address.name(in: isIPv4 ? "in-addr.arpa" : "ip6.arpa"), .ptr)
+            let answer = try await lookUp(address.reverseLookupName(in: isIPv4 ? "in-addr.arpa" : "ip6.arpa"), .ptr)
             for case .name(let name) in answer.records.prefix(10) { names.append(name) }
             var confirmed: [String] = []
             for name in names where try await lookUp(name, isIPv4 ? .a : .aaaa).addresses.contains(address) {
@@ -77,7 +77,7 @@ package struct SourceCheck {
 
     /// Spamhaus answers 127.255.255.x for errors.
     private func isListed(_ address: IPAddress, in zone: String) async throws(DNSError) -> Bool {
-        try await lookUp(address.name(in: zone), .a).addresses.contains {
+        try await lookUp(address.reverseLookupName(in: zone), .a).addresses.contains {
             if case .v4(let code) = $0 { code >> 24 == 127 && code >> 8 != 0x7f_ffff } else { false }
         }
     }

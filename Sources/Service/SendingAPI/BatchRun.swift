@@ -9,24 +9,28 @@ internal import Primitives
 /// adds only the missing copies, but an identical request after a success sends them all again. Tokens are stored as numbered
 /// entries of the idempotency log, and the last entry is current.
 struct BatchRun: Sendable {
-    private(set) var token = ""
-    private var number = 0
-    private let name: String
+    private(set) var idempotencyToken = ""
+    private var nextEntryNumber = 0
+    private let requestIdentity: String
     private let log: IdempotencyLog
     private let cluster: any SendingCluster
 
     /// - Parameter name: Identifies the API key and the request's content.
     init(_ name: String, _ log: IdempotencyLog, _ cluster: any SendingCluster) async {
-        (self.name, self.log, self.cluster) = (name, log, cluster)
-        while let entry = await cluster.findEntry(entryName(number)) { (token, number) = (entry.digest, number + 1) }
+        (self.requestIdentity, self.log, self.cluster) = (name, log, cluster)
+        while let entry = await cluster.findEntry(entryName(nextEntryNumber)) {
+            (idempotencyToken, nextEntryNumber) = (entry.digest, nextEntryNumber + 1)
+        }
     }
 
-    func complete() async { await record(String(UInt64.random(in: 0 ... .max)), at: number) }
+    func complete() async { await record(String(UInt64.random(in: 0 ... .max)), at: nextEntryNumber) }
 
     /// Undoes `complete` when the client missed the response, so that the next request continues this run.
-    func reopen() async { await record(token, at: number + 1) }
+    func reopen() async { await record(idempotencyToken, at: nextEntryNumber + 1) }
 
-    private func entryName(_ number: Int) -> String { hexadecimal(SHA256.hash(Array("run \(number)\n\(name)".utf8))) }
+    private func entryName(_ number: Int) -> String {
+        hexadecimal(SHA256.hash(Array("run \(number)\n\(requestIdentity)".utf8)))
+    }
 
     private func record(_ token: String, at number: Int) async {
         let entry = StoredResponse(name: entryName(number), digest: token, answer: "", at: Clock.wall())

@@ -30,9 +30,9 @@ package struct BulkSender: Sendable {
     }
 
     /// Broadcasts have their own threads, so that API requests never wait for a broadcast.
-    private static let threads = KeyThreads()
+    private static let threads = PerAPIKeyThreads()
     /// The client address used in the `Received` header and for routing.
-    private static let client = "127.0.0.1"
+    private static let clientAddress = "127.0.0.1"
 
     private let mail: BulkMail
     private let key: SendingKey
@@ -68,11 +68,11 @@ package struct BulkSender: Sendable {
         var outcomes: [Outcome] = []
         for result in composed {
             if case .failure(let error) = result {
-                outcomes.append(.failed(reason: error.sentence))
+                outcomes.append(.failed(reason: error.textWithField))
                 continue
             }
             guard let answer = answers.popFirst() else { break }
-            if let submission = answer.produced {
+            if let submission = answer.preparedSubmission {
                 outcomes.append(.prepared(submission))
             } else if case .refused(let reply) = answer.answer {
                 let reason = String(decoding: reply.text, as: UTF8.self)
@@ -88,9 +88,10 @@ package struct BulkSender: Sendable {
         let mail = try await compose([recipient])[0].get()
         try await checkSender(of: mail, ignoringTransient: true)
         let bytes = await BulkSender.threads.run(for: key.name) {
-            EditableMessage(Array(AnyIterator(mail.next).joined())).bodies.first(where: \.isHTML)?.content.count ?? 0
+            EditableMessage(Array(AnyIterator(mail.nextChunk).joined())).bodies.first(where: \.isHTML)?.content.count
+                ?? 0
         }
-        return (bytes, await pipeline.signs(mail.envelope.reversePath?.withASCIIDomain.domainKey ?? ""))
+        return (bytes, await pipeline.hasSigningKey(mail.envelope.reversePath?.withASCIIDomain.domainKey ?? ""))
     }
 
     package func review(for recipient: Recipient) async -> Result<ContentReview, RequestError> {
@@ -139,13 +140,13 @@ package struct BulkSender: Sendable {
     }
 
     private func compose(_ recipient: Recipient, as id: MessageID) throws(RequestError) -> Batch.Composed {
-        let call = try mail.call(to: recipient.address, recipient.values, maximumSize: maximumSize)
+        let call = try mail.makeMailCall(to: recipient.address, recipient.values, maximumSize: maximumSize)
         let order = try MailSender.SendRequest(
-            call, key, client: BulkSender.client, at: id.ulid.time, tracking: tracking)
+            call, key, client: BulkSender.clientAddress, at: id.ulid.time, tracking: tracking)
         var copy = MessageCopy.all(of: order, identity: nil)[0]
         // A broadcast is not checked for loops.
         copy.mail.requestPart = nil
-        var composed = try copy.tracked(as: id, tracking).get()
+        var composed = try copy.composeTracked(as: id, tracking).get()
         composed.identity = .produced
         return (composed, call.size)
     }
@@ -158,7 +159,7 @@ private final class Batch: Sendable {
     private static let maximumBytes = 1 << 20
 
     /// The batch's deadline, so that a slow template does not delay a pause command or the key's other broadcasts.
-    private let end = Clock.instant() + .milliseconds(500)
+    private let deadline = Clock.instant() + .milliseconds(500)
     private let state = Mutex((results: [Result<RequestedMail, RequestError>?](), bytes: 0))
 
     var results: [Result<RequestedMail, RequestError>] { state.withLock { $0.results.compactMap(\.self) } }
@@ -167,7 +168,7 @@ private final class Batch: Sendable {
     func takeIndex(below count: Int) -> Int? {
         state.withLock { state in
             let index = state.results.count
-            guard index < count, index == 0 || state.bytes < Batch.maximumBytes && Clock.instant() <= end else {
+            guard index < count, index == 0 || state.bytes < Batch.maximumBytes && Clock.instant() <= deadline else {
                 return nil
             }
             state.results.append(nil)

@@ -15,11 +15,12 @@ struct ControlledSMTPMail: ControlHeaderHandler {
         ControlHeaders.names.union(isTracking ? ControlHeaders.trackingNames : []).map { Array($0.utf8) }
     }
 
-    func submit(_ mail: ControlledMail, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer {
+    func submit(_ mail: MailWithControlHeaders, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer
+    {
         // Use the task pool, so that this work does not block the pipeline's event loop.
         await Task(executorPreference: TaskPool.shared) {
             do throws(RequestError) {
-                let outcome = try await sender.send(order(for: mail))
+                let outcome = try await sender.send(makeSendRequest(for: mail))
                 if isClientGone() { await sender.reportLostResponse(outcome) }
                 return outcome.results.first?.messageID.map { .queued($0) }
                     ?? .refused(Reply(250, 2, 0, 0, "Ok: test mode, nothing was sent"))
@@ -29,7 +30,8 @@ struct ControlledSMTPMail: ControlHeaderHandler {
         }.value
     }
 
-    private func order(for mail: ControlledMail) async throws(RequestError) -> MailSender.SendRequest {
+    private func makeSendRequest(for mail: MailWithControlHeaders) async throws(RequestError) -> MailSender.SendRequest
+    {
         let (user, envelope) = (mail.user, mail.envelope)
         var key = SendingKey(
             name: user?.name ?? "", secret: "", accessKeyID: nil, senders: user?.senders ?? ["*"], by: "",
@@ -46,22 +48,22 @@ struct ControlledSMTPMail: ControlHeaderHandler {
         }.get()
         order.trace = mail.trace
         (order.envelope, order.followsSMTPAuthorRule) = (envelope, user?.obeysProviderHeaders != true)
-        guard !mail.keyField.isEmpty,
+        guard !mail.idempotencyHeaderName.isEmpty,
             let name = HeaderSection(ofStuffed: DotStuffing.stuffed(mail.content[0..<mail.headerSize]), limit: 1 << 20)
-                .values(of: mail.keyField).first
+                .values(of: mail.idempotencyHeaderName).first
         else { return order }
         // Identify SMTP mail only by its idempotency key and envelope, because a client may rebuild the content for a retry.
         let addresses = ([envelope.reversePath].compactMap(\.self) + envelope.recipients).map(\.description)
         order.idempotencyKey = hexadecimal(SHA256.hash(Array(([name] + addresses).joined(separator: "\n").utf8)))
         order.digests = order.digests.map { _ in [] }
-        order.removedFields = [mail.keyField]
+        order.removedFields = [mail.idempotencyHeaderName]
         return order
     }
 }
 
 extension Reply {
     fileprivate init(_ error: RequestError) {
-        let text = error.sentence.printableASCII
+        let text = error.textWithField.printableASCII
         self =
             switch error.kind {
             case .notNow: Reply(451, 4, 3, 0, text)

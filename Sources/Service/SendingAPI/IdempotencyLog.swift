@@ -9,15 +9,15 @@ internal import Synchronization
 ///
 /// A database failure is logged and treated as a miss, because the journals also recognise a retry for 15 minutes.
 package final class IdempotencyLog: Sendable {
-    private static let maximumListed = 50_000
+    private static let maximumListedResponses = 50_000
 
     package let legacy: LegacyFile<RequestFile>
     private let log: LogWriter
     /// The entries that wait for the store's thread. They share one transaction.
-    private let unwritten = Mutex<[StoreEntry]>([])
+    private let unwrittenEntries = Mutex<[StoreEntry]>([])
 
     package init(path: String, log: LogWriter, store: @escaping @Sendable () -> Store? = { nil }) {
-        legacy = LegacyFile(RequestFile(path: path), thread: "requests", successor: store)
+        legacy = LegacyFile(RequestFile(path: path), thread: "requests", replacementStore: store)
         self.log = log
     }
 
@@ -37,7 +37,7 @@ package final class IdempotencyLog: Sendable {
     /// The responses since this time, newest first, for nodes that fetch them before cluster version 3.
     package func entries(since: WallTime) async -> [StoredResponse] {
         await readFile { file throws(DatabaseError) in
-            try file.entries(since: since, limit: IdempotencyLog.maximumListed)
+            try file.entries(since: since, limit: IdempotencyLog.maximumListedResponses)
         } ?? []
     }
 
@@ -51,9 +51,9 @@ package final class IdempotencyLog: Sendable {
                 try file.add(responses.map { erasures?.redacted($0) ?? $0 }, now: Clock.agreedWall() ?? .epoch)
             }
             guard let store else { return }
-            let entries = responses.compactMap(\.stored)
-            unwritten.withLock { $0 += entries }
-            store.merge({ [self] in unwritten.withLock { exchange(&$0, with: []) } }, done: { _ in })
+            let entries = responses.compactMap(\.storeEntry)
+            unwrittenEntries.withLock { $0 += entries }
+            store.merge({ [self] in unwrittenEntries.withLock { exchange(&$0, with: []) } }, done: { _ in })
             if entries.count < responses.count { throw .invalid("a response is too large to be stored") }
         } catch {
             report(error)
@@ -90,7 +90,7 @@ package final class IdempotencyLog: Sendable {
     }
 
     /// Reapplies the erasures if responses that predate them have been replicated here, for example from a node that was down.
-    package func applyToArrivals(_ erasures: Erasures) async throws(DatabaseError) {
+    package func applyToReplicatedResponses(_ erasures: Erasures) async throws(DatabaseError) {
         if let oldest = legacy.store?.takeOldestChange(), erasures.mayCover(oldest) { try await apply(erasures) }
     }
 
@@ -124,7 +124,7 @@ package final class IdempotencyLog: Sendable {
                 guard response.answer.contains(bytes: "@"), let answer = change(response), answer != response.answer
                 else { continue }
                 response.answer = answer
-                guard var new = response.stored else { continue }
+                guard var new = response.storeEntry else { continue }
                 new.time = entry.time + .milliseconds(1)
                 redacted.append(new)
             }
@@ -132,7 +132,7 @@ package final class IdempotencyLog: Sendable {
             (next, hasRedacted) = (page.next, hasRedacted || !redacted.isEmpty)
         }
         if hasRedacted { try await store.vacuum() }
-        try await store.truncateLog()
+        try await store.truncateWriteAheadLog()
     }
 }
 
@@ -147,9 +147,9 @@ extension Erasures {
     fileprivate func redactedAnswer(of entry: StoredResponse) -> String? {
         let time = WallTime(milliseconds: entry.at)
         // Most responses need no decoding: without escapes, JSON quotes an address literally.
-        guard mayCover(time), entry.answer.contains(bytes: "\\") || isQuoted(in: entry.answer, at: time) else {
+        guard mayCover(time), entry.answer.contains(bytes: "\\") || hasErasedAddress(in: entry.answer, at: time) else {
             return nil
         }
-        return StoredAnswer.erasing(in: entry.answer) { isQuoted(in: $0, at: time) }
+        return StoredAnswer.erasing(in: entry.answer) { hasErasedAddress(in: $0, at: time) }
     }
 }

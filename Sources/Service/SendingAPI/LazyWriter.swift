@@ -29,7 +29,7 @@ final class LazyWriter: Sendable {
                 return writer?.next()
             case .writing(let writer): return writer?.next()
             case .composed(let message, let position):
-                let piece = message[position..<position + MessageWriter.piece]
+                let piece = message[position..<position + MessageWriter.minimumChunkSize]
                 state = .composed(message, position: position + piece.count)
                 return piece.isEmpty ? nil : piece
             }

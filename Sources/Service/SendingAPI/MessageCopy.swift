@@ -12,9 +12,9 @@ internal import Tracking
 /// One message to queue: an entry of a request, or one recipient's copy of a tracked entry.
 struct MessageCopy: Sendable {
     /// The order of submission.
-    enum Rank: CaseIterable {
+    enum SubmissionRank: CaseIterable {
         /// The copy whose id is returned in the response.
-        case answered
+        case returnedInResponse
         /// The first copy of any other entry. The response does not contain its id.
         case firstOfEntry
         case other
@@ -25,12 +25,12 @@ struct MessageCopy: Sendable {
         table: String(decoding: SmallFile.read("/etc/mime.types") ?? [], as: UTF8.self))
 
     /// The index of the copy's entry in `MailCall.messages`.
-    let entry: Int
+    let entryIndex: Int
     let request: MailRequest
     var mail: RequestedMail
-    private(set) var rank = Rank.answered
+    private(set) var rank = SubmissionRank.returnedInResponse
     /// Indexes of two earlier copies: the one whose id the response returns, and the first copy of the same entry.
-    private var predecessors: (answered: Int, first: Int) = (0, 0)
+    private var predecessorIndices: (answered: Int, first: Int) = (0, 0)
     /// All copies of an entry share one `Message-ID`, as they would without tracking.
     private var messageID: String?
 
@@ -38,7 +38,7 @@ struct MessageCopy: Sendable {
     static func all(of order: MailSender.SendRequest, identity: String?) -> [MessageCopy] {
         lazy var attempt = identity ?? String(UInt64.random(in: 0 ... .max))
         lazy var part = RequestPart(of: .random(in: 0 ... .max))
-        let isBulk = order.call.recipients >= BulkFields.leastRecipients
+        let isBulk = order.call.recipientCount >= BulkFields.minimumRecipients
         var copies: [MessageCopy] = []
         let positions = Dictionary(zip(order.envelope?.recipients ?? [], 0...)) { first, _ in first }
         for case (let entry, .success(var request)) in order.call.messages.enumerated() {
@@ -46,30 +46,30 @@ struct MessageCopy: Sendable {
             var labels: [(field: StoredField, value: String)] =
                 request.labels.map { (.label, "\($0.name)=\($0.value)") } + request.tags.map { (.tag, $0) }
             labels += request.metadata.compactMap(\.exactForm).map { (.metadata, $0) }
-            if request.areLabelsContent { labels.append((.templated, "")) }
-            let sharesID = order.call.isWhole && request.isCopy
-            let isSplit = request.plan != nil && !request.isTest
+            if request.areLabelsTemplateData { labels.append((.templated, "")) }
+            let sharesID = order.call.isAllOrNothing && request.isCopy
+            let isSplit = request.trackingPlan != nil && !request.isTest
             let groups = isSplit ? request.recipients.map { [$0] } : [request.recipients]
             let predecessors = (answered: sharesID ? 0 : copies.count, first: copies.count)
             for recipients in groups {
-                let options = order.envelope?.options.choosing(recipients.lazy.map { positions[$0] ?? .max })
+                let options = order.envelope?.options.selectingRecipients(recipients.lazy.map { positions[$0] ?? .max })
                 var copy = MessageCopy(request, at: entry, to: recipients, options, of: order, identity: identity)
-                copy.mail.stored = labels + copy.mail.stored
-                if isBulk { copy.mail.stored.append((.bulk, "")) }
+                copy.mail.storedFields = labels + copy.mail.storedFields
+                if isBulk { copy.mail.storedFields.append((.bulk, "")) }
                 if isSplit || order.call.messages.count > 1 { copy.mail.requestPart = part }
                 copy.mail.requestPart?.isSplit = groups.count > 1
-                copy.predecessors = predecessors
+                copy.predecessorIndices = predecessors
                 copy.rank =
                     copies.count == predecessors.answered
-                    ? .answered : copies.count == predecessors.first ? .firstOfEntry : .other
+                    ? .returnedInResponse : copies.count == predecessors.first ? .firstOfEntry : .other
                 copy.mail.needsUnsuppressedRecipient = request.needsUnsuppressedRecipient && groups.count == 1
                 // The response has one id for all copies. A shared batch name lets a cancellation of that id find the others.
                 if groups.count > 1 || sharesID && copy.mail.envelope.options.hold != nil {
                     let seed =
                         Array(attempt.utf8) + (sharesID ? order.digests[0] : order.digests[entry] + String(entry).utf8)
-                    let name = MailRequest.copiesBatchPrefix + hexadecimal(SHA256.hash(seed)).prefix(32)
+                    let name = MailRequest.copyBatchIDPrefix + hexadecimal(SHA256.hash(seed)).prefix(32)
                     // The name is stored twice, because the queue reads the batch field and the history reads the label.
-                    copy.mail.stored += [(.batch, name), (.label, "batch_id=\(name)")]
+                    copy.mail.storedFields += [(.batch, name), (.label, "batch_id=\(name)")]
                 }
                 copies.append(copy)
             }
@@ -81,7 +81,7 @@ struct MessageCopy: Sendable {
         _ request: MailRequest, at entry: Int, to recipients: [Address], _ options: EnvelopeOptions?,
         of order: MailSender.SendRequest, identity: String?
     ) {
-        (self.entry, self.request) = (entry, request)
+        (self.entryIndex, self.request) = (entry, request)
         var envelope = Envelope(reversePath: request.sender, recipients: recipients, body: .eightBit)
         if let options { envelope.options = options }
         if let time = request.sendAt, time > order.time || Clock.agreedWall() == nil {
@@ -91,25 +91,26 @@ struct MessageCopy: Sendable {
         if request.requiresTLS { envelope.options.tls = .required }
         envelope.options.priority = order.key.priority(requested: request.priority ?? envelope.options.priority)
         var digest = order.digests[entry] + withUnsafeBytes(of: UInt32(entry).littleEndian) { Array($0) }
-        if request.plan != nil { digest += recipients[0].bytes }
+        if request.trackingPlan != nil { digest += recipients[0].bytes }
         let writer = LazyWriter(request)
         mail = RequestedMail(
             envelope, key: order.key, originators: request.originators, client: order.client,
             identity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
-            next: { writer.next() })
-        if let list = request.list { mail.stored.append((.list, list)) }
+            nextChunk: { writer.next() })
+        if let list = request.list { mail.storedFields.append((.list, list)) }
         // Record events for API mail, which a key can poll for, and for tagged, tracked and list mail, which reports count.
-        if order.envelope == nil || request.plan != nil || request.list != nil || !request.tags.isEmpty {
+        if order.envelope == nil || request.trackingPlan != nil || request.list != nil || !request.tags.isEmpty {
             let words = [
-                (request.plan?.opens, "opens"), (request.plan.map { $0.clicksInHTML || $0.clicksInText }, "clicks"),
+                (request.trackingPlan?.tracksOpens, "opens"),
+                (request.trackingPlan.map { $0.tracksClicksInHTML || $0.tracksClicksInText }, "clicks"),
             ]
-            mail.stored.append((.events, words.filter { $0.0 == true }.map(\.1).joined(separator: " ")))
+            mail.storedFields.append((.events, words.filter { $0.0 == true }.map(\.1).joined(separator: " ")))
         }
         mail.trace = order.trace
         (mail.socket, mail.followsSMTPAuthorRule) = (order.socket, order.followsSMTPAuthorRule)
         mail.removedFields = request.removedFields + order.removedFields
-        if request.bypass.bounces { mail.bypassed.insert(.bounce) }
-        if request.bypass.complaints { mail.bypassed.insert(.complaint) }
+        if request.bypass.bounces { mail.bypassedSuppressionCauses.insert(.bounce) }
+        if request.bypass.complaints { mail.bypassedSuppressionCauses.insert(.complaint) }
         // Mail that names a list, even `*`, can never bypass an unsubscribe.
         guard request.isListImplied else { return }
         if request.bypass.unsubscribes { mail.bypassedConsent = [.given, .unsubscribed] }
@@ -117,16 +118,16 @@ struct MessageCopy: Sendable {
     }
 
     /// Copies the request id and `Message-ID` from earlier copies. `accepted` returns the result of the copy at an index.
-    mutating func follow(_ accepted: (Int) -> AcceptedMail?) {
-        guard rank != .answered, !request.isTest else { return }
-        if let id = accepted(predecessors.answered)?.id { mail.stored.append((.request, id)) }
-        if rank == .other { messageID = accepted(predecessors.first)?.messageID }
+    mutating func inheritIDsFromPredecessors(_ accepted: (Int) -> AcceptedMail?) {
+        guard rank != .returnedInResponse, !request.isTest else { return }
+        if let id = accepted(predecessorIndices.answered)?.id { mail.storedFields.append((.request, id)) }
+        if rank == .other { messageID = accepted(predecessorIndices.first)?.messageID }
     }
 
     /// Composes the whole copy, with tracking links that contain this id. This function blocks.
     ///
     /// - Parameter directory: The directory in which a large copy is spooled; nil keeps it in memory.
-    func tracked(as id: MessageID, _ context: TrackingContext, in directory: String? = nil)
+    func composeTracked(as id: MessageID, _ context: TrackingContext, in directory: String? = nil)
         -> Result<RequestedMail, RequestError>
     {
         func collect(_ write: (@escaping EditableMessage.Output) -> Void) throws(RequestError) -> RequestBody {
@@ -160,14 +161,14 @@ struct MessageCopy: Sendable {
             }
             var tracked = mail
             tracked.requestPart?.untracked = sketch(of: message)
-            if let plan = request.plan {
+            if let plan = request.trackingPlan {
                 message = try collect {
                     plan.apply(
                         to: RawMessage(message), messageID: messageID, origin: context.url, link: link, output: $0)
                 }
             }
             let writer = LazyWriter(composed: message)
-            (tracked.id, tracked.next) = (id, { writer.next() })
+            (tracked.id, tracked.nextChunk) = (id, { writer.next() })
             return tracked
         }
     }

@@ -28,7 +28,7 @@ struct RejectionLog {
 
     private func add(_ error: RequestError, of mail: MailRequest?) {
         // Truncate the reason, because an error can quote a field of any length.
-        let reason = String(decoding: error.sentence.utf8.characterSafePrefix(512), as: UTF8.self)
+        let reason = String(decoding: error.textWithField.utf8.characterSafePrefix(512), as: UTF8.self)
         var rejection = Rejection(client: request.client, stage: "http", code: api.answer(error).status, reason: reason)
         rejection.user = user
         rejection.sender = mail?.sender?.description

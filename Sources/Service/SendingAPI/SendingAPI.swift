@@ -12,9 +12,9 @@ internal import Templates
 /// submits the messages.
 struct SendingAPI: HTTPService {
     /// Bodies above this size are parsed on their API key's thread, so that other requests, including `/readyz`, do not wait.
-    private static let largeBody = 16 << 10
+    private static let largeBodyThreshold = 16 << 10
     /// The body size limit in bytes for Postmark's test token, which anyone can use.
-    private static let maximumTestBody = 10 << 20
+    private static let maximumTestTokenBodyBytes = 10 << 20
 
     let sender: MailSender
     let keys: SendingKeys
@@ -81,10 +81,10 @@ struct SendingAPI: HTTPService {
             let outcome = try await sender.send(order)
             rejections.add(outcome.results)
             var response = HTTPResponse(api.answer(outcome.results, to: order.call, request))
-            response.headers += outcome.skippedRecipients
+            response.headers += outcome.suppressedRecipientHeaders
             response.headers += order.call.warnings.map { ("X-Baton-Warning", $0.printableASCII) }
             if outcome.results.contains(where: { $0.messageID != nil }) {
-                response.whenLost = {
+                response.whenClientDisconnects = {
                     Task(executorPreference: TaskPool.shared) { await sender.reportLostResponse(outcome) }
                 }
             }
@@ -106,15 +106,15 @@ struct SendingAPI: HTTPService {
 
     /// Rejects an expired secret or a disallowed network before reading the body. Signed requests are checked after verification.
     func checkHead(_ head: MailAPIRequest, _ credentials: Credentials, _ key: SendingKey) throws(RequestError) {
-        if key.terms != nil, case .secret = credentials { try admit(head, key) }
+        if key.terms != nil, case .secret = credentials { try checkKeyRestrictions(head, key) }
     }
 
     func authorize(_ request: MailAPIRequest, _ credentials: Credentials, _ key: SendingKey) throws(RequestError) {
         try credentials.verify(request, key)
-        try admit(request, key)
+        try checkKeyRestrictions(request, key)
     }
 
-    private func admit(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
+    private func checkKeyRestrictions(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
         if let denial = key.denialReason(of: request.client, at: request.time) { throw RequestError(.wrongKey, denial) }
         guard !key.senders.isEmpty else { return }
         sender.pipeline.activity.recordUse(
@@ -128,11 +128,11 @@ struct SendingAPI: HTTPService {
             keys.key(secret: Array(postmarkTestToken.utf8)) == nil
         else { return try key(credentials) }
         guard request.header("Content-Encoding") == nil, request.header("Transfer-Encoding") == nil,
-            request.header("Content-Length").flatMap({ Int($0) }) ?? 0 <= SendingAPI.maximumTestBody
+            request.header("Content-Length").flatMap({ Int($0) }) ?? 0 <= SendingAPI.maximumTestTokenBodyBytes
         else {
             throw RequestError(
                 .tooLarge,
-                "the test token needs an uncompressed body with a Content-Length of at most \(SendingAPI.maximumTestBody)"
+                "the test token needs an uncompressed body with a Content-Length of at most \(SendingAPI.maximumTestTokenBodyBytes)"
             )
         }
         return SendingKey(name: postmarkTestToken, secret: "", accessKeyID: nil, senders: [], by: "", at: request.time)
@@ -170,18 +170,18 @@ struct SendingAPI: HTTPService {
                 request.templates = templates
                 try credentials.verify(request, key)
                 isVerified.value.store(true, ordering: .relaxed)
-                try admit(request, key)
+                try checkKeyRestrictions(request, key)
                 var order = try MailSender.SendRequest(
                     api.read(request), key, client: request.client, at: request.time, tracking: tracking)
                 order.socket = socket
-                order.idempotencyKey = try request.repeatKey(credentials)
-                order.isKeyChosen = request.hasChosenName
+                order.idempotencyKey = try request.idempotencyKey(credentials)
+                order.hasExplicitIdempotencyKey = request.hasExplicitIdempotencyKey
                 return order
             }
         }
         // Postmark's public test token has no senders, and must not see the shared templates.
         let isPublic = key.senders.isEmpty
-        if request.body.count <= SendingAPI.largeBody {
+        if request.body.count <= SendingAPI.largeBodyThreshold {
             // Loading a template blocks, so a request that turns out to need one is parsed again on its API key's thread.
             let probe = TemplateLibrary { _, _ in nil }
             let result = parse(isPublic ? nil : probe)
@@ -253,7 +253,7 @@ extension MailAPIRequest {
     init(_ request: HTTPRequest) {
         self.init(
             method: request.method, path: request.path, query: request.query, headers: request.headers,
-            body: request.spooled ?? RequestBody([]), time: Clock.wall())
+            body: request.spooledBody ?? RequestBody([]), time: Clock.wall())
         client = request.client
         compressedBodyHash = request.compressedBodyHash
     }

@@ -15,7 +15,7 @@ package final class SendingServer: Sendable {
         cluster: any SendingCluster
     ) throws(HTTPServerError) {
         let sender = MailSender(
-            pipeline: pipeline, cluster: cluster, idempotencyLog: idempotencyLog, threads: KeyThreads())
+            pipeline: pipeline, cluster: cluster, idempotencyLog: idempotencyLog, threads: PerAPIKeyThreads())
         pipeline.loop.post { _ in pipeline.controlHeaders = ControlledSMTPMail(sender: sender) }
         maximumMessageSize.bytes.store(Int(configuration.smtp.maximumMessageSize.bytes), ordering: .relaxed)
         server = try ReloadableServer(
@@ -48,8 +48,8 @@ package final class SendingServer: Sendable {
         // Leave room for Base64, which adds a third, and for percent-encoding of its `+` and `/`.
         options.maximumBody = Int(configuration.smtp.maximumMessageSize.bytes) * 3 / 2 + 1 << 20
         // Resend's SDKs encode an attachment as a JSON array of numbers, with up to five characters per byte.
-        options.bodyFactors = ["emails": 3]
-        options.connections = UInt32(Configuration.apiConnections)
+        options.bodyLimitMultipliers = ["emails": 3]
+        options.maximumConnections = UInt32(Configuration.maximumAPIConnections)
         (options.wantsHeaders, options.trustedProxies) = (true, configuration.trustedProxies)
         options.spoolDirectory = configuration.node.dataDirectory
         try options.readCertificate(configuration.api.certificateFile, configuration.api.privateKeyFile, "api")

@@ -10,7 +10,7 @@ enum StoredAnswer {
         var error: RequestError?
     }
 
-    static func text(_ results: [Result<AcceptedMail, RequestError>]) -> String {
+    static func encode(_ results: [Result<AcceptedMail, RequestError>]) -> String {
         let all = results.map { result in
             switch result {
             case .success(let mail):
@@ -27,7 +27,7 @@ enum StoredAnswer {
     /// Redacts the fields of a stored response for which `isQuoted` is true, or returns nil if there are none. Addresses occur in
     /// error texts, and in the recipients that older releases stored.
     static func erasing(in text: String, where isQuoted: (String) -> Bool) -> String? {
-        guard let results = results(text) else { return nil }
+        guard let results = decode(text) else { return nil }
         var isFound = false
         func cleaned(_ text: String, _ replacement: String) -> String {
             guard isQuoted(text) else { return text }
@@ -48,11 +48,11 @@ enum StoredAnswer {
                 return error
             }
         }
-        return isFound ? StoredAnswer.text(erased) : nil
+        return isFound ? StoredAnswer.encode(erased) : nil
     }
 
     /// Decodes a stored response. Returns nil if this version cannot read it.
-    static func results(_ text: String) -> [Result<AcceptedMail, RequestError>]? {
+    static func decode(_ text: String) -> [Result<AcceptedMail, RequestError>]? {
         guard let all = try? JSONDecoder().decode([MessageResult].self, from: Data(text.utf8)), !all.isEmpty else {
             return nil
         }

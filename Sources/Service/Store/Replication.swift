@@ -26,29 +26,30 @@ struct Replication: Sendable {
     private struct Peer {
         var head: LogMark?
         /// The head of this node's log that was last sent to the peer.
-        var announced: LogMark?
+        var announcedHead: LogMark?
         /// The latest head of the peer's log that this node has fully reached. Only this is acknowledged: a cursor short of the
         /// head may have skipped an entry that was replaced by a later one, which is not fetched yet.
-        var held = LogMark()
+        var appliedHead = LogMark()
         /// How far the peer has durably applied this node's log.
-        var acknowledged: Int64 = 0
+        var acknowledgedPosition: Int64 = 0
         var requestedAt: Instant?
         var behindSince: Instant?
         /// The oldest and newest log heads that the peer reported for read barriers and that this node has not reached yet.
-        var targets: [(barrier: Int64, head: LogMark)] = []
+        var barrierTargets: [(barrier: Int64, head: LogMark)] = []
         /// The latest read barrier for which this node has reached the peer's reported head.
-        var passed: Int64 = 0
+        var passedBarrier: Int64 = 0
 
         mutating func passBarriers() {
-            for (barrier, head) in targets where head.session == held.session && head.position <= held.position {
-                passed = max(passed, barrier)
+            for (barrier, head) in barrierTargets
+            where head.session == appliedHead.session && head.position <= appliedHead.position {
+                passedBarrier = max(passedBarrier, barrier)
             }
-            targets.removeAll { [passed] in $0.barrier <= passed }
+            barrierTargets.removeAll { [passedBarrier] in $0.barrier <= passedBarrier }
         }
     }
 
     /// A request without a response is repeated after this time.
-    static let retry = Duration.seconds(2)
+    static let retryInterval = Duration.seconds(2)
 
     let session: Int64
     /// The state of the log, including only changes that are synced to disk.
@@ -56,7 +57,7 @@ struct Replication: Sendable {
     /// The other known nodes, alive or not.
     private var peers: [String: Peer] = [:]
     /// The number of the latest read barrier.
-    private(set) var barrier: Int64 = 0
+    private(set) var latestBarrier: Int64 = 0
 
     init(session: Int64, log: LogState) {
         self.session = session
@@ -73,28 +74,30 @@ struct Replication: Sendable {
     /// Adopts the log's state after a local transaction, and announces its head to the peers that have not been sent it.
     mutating func handleCommit(_ new: LogState) -> [Action] {
         log = new
-        return peers.filter { $0.value.announced != new.head }.keys.sorted().map { announce(new.head, to: $0) }
+        return peers.filter { $0.value.announcedHead != new.head }.keys.sorted().map { announce(new.head, to: $0) }
     }
 
     mutating func handleMessage(_ message: StoreMessage, from name: String, at now: Instant) -> [Action] {
         guard let peer = peers[name] else { return [] }
         switch message {
         case .status(let head, let held):
-            peers[name]?.acknowledged = max(peer.acknowledged, log.position(of: held))
-            return follow(name, to: head, at: now)
+            peers[name]?.acknowledgedPosition = max(peer.acknowledgedPosition, log.position(of: held))
+            return fetchIfBehind(name, to: head, at: now)
         case .fetch(let after, let requester):
-            peers[name]?.announced = log.head
+            peers[name]?.announcedHead = log.head
             let page = StorePage(
-                after: after, requester: requester, sender: session, through: log.head.position, head: log.head,
+                after: after, requesterSession: requester, senderSession: session, endPosition: log.head.position,
+                head: log.head,
                 entries: [])
             return [.serve(page, after: log.position(of: after), to: name)]
-        case .page(let page) where (1..<barrier + 1).contains(page.requester &- session):
-            peers[name]?.targets = peer.targets.prefix(1) + [(page.requester &- session, page.head)]
+        case .page(let page) where (1..<latestBarrier + 1).contains(page.requesterSession &- session):
+            peers[name]?.barrierTargets =
+                peer.barrierTargets.prefix(1) + [(page.requesterSession &- session, page.head)]
             peers[name]?.passBarriers()
-            return follow(name, to: page.head, at: now)
+            return fetchIfBehind(name, to: page.head, at: now)
         case .page(let page):
             // A page omits the entries that came from the requesting session, so no other session may apply it.
-            return page.requester == session && page.after == cursor(name) ? [.apply(page, from: name)] : []
+            return page.requesterSession == session && page.after == cursor(name) ? [.apply(page, from: name)] : []
         }
     }
 
@@ -102,39 +105,41 @@ struct Replication: Sendable {
     {
         log = new
         peers[name]?.requestedAt = nil
-        if page.end == page.head { peers[name]?.held = page.head }
+        if page.end == page.head { peers[name]?.appliedHead = page.head }
         peers[name]?.passBarriers()
-        let request = follow(name, to: page.head, at: now)
+        let request = fetchIfBehind(name, to: page.head, at: now)
         // The other peers normally get these entries from their writer, so the new head waits for the next tick or commit.
-        return request + [announce(peers[name]?.announced ?? log.head, to: name)]
+        return request + [announce(peers[name]?.announcedHead ?? log.head, to: name)]
     }
 
     /// Whether a majority of the known nodes has durably applied this node's log up to this position.
-    func isHeldByMajority(_ position: Int64) -> Bool { isMajority { $0.acknowledged >= position } }
+    func isHeldByMajority(_ position: Int64) -> Bool { isMajority { $0.acknowledgedPosition >= position } }
 
     /// Starts a read barrier, which asks each peer for the head of its log.
     ///
     /// The request is a `fetch` past the end of the log. Its session id, which all releases echo, has the barrier's number added.
     mutating func beginBarrier() -> [Action] {
-        barrier += 1
+        latestBarrier += 1
         return peers.sorted { $0.key < $1.key }.map { name, peer in
             let end = LogMark(session: (peer.head ?? cursor(name)).session, position: .max)
-            return .send(.fetch(after: end, session: session &+ barrier), to: name)
+            return .send(.fetch(after: end, session: session &+ latestBarrier), to: name)
         }
     }
 
     /// Whether this node has every change that a majority held when the read barrier began, including all acknowledged writes.
-    func hasPassed(_ barrier: Int64) -> Bool { isMajority { $0.passed >= barrier } }
+    func hasPassed(_ barrier: Int64) -> Bool { isMajority { $0.passedBarrier >= barrier } }
 
     private func isMajority(_ agrees: (Peer) -> Bool) -> Bool {
         1 + peers.values.count(where: agrees) > (peers.count + 1) / 2
     }
 
     /// The peers that have announced changes, but whose log this node has never read to its end.
-    var unread: Set<String> { Set(peers.filter { $0.value.behindSince != nil && $0.value.held == LogMark() }.keys) }
+    var peersInInitialSync: Set<String> {
+        Set(peers.filter { $0.value.behindSince != nil && $0.value.appliedHead == LogMark() }.keys)
+    }
 
     /// The peers whose announced changes this node has applied completely.
-    var caughtUp: Set<String> { Set(peers.filter { $0.value.head == $0.value.held }.keys) }
+    var caughtUpPeers: Set<String> { Set(peers.filter { $0.value.head == $0.value.appliedHead }.keys) }
 
     /// An upper bound on the changes still to fetch from each peer that has been ahead of this node since `limit` or earlier.
     func backlog(since limit: Instant) -> [String: Int] {
@@ -150,21 +155,21 @@ struct Replication: Sendable {
     private func cursor(_ name: String) -> LogMark { log.cursors[name] ?? LogMark() }
 
     private mutating func announce(_ head: LogMark, to name: String) -> Action {
-        peers[name]?.announced = head
-        return .send(.status(head: head, held: peers[name]?.held ?? LogMark()), to: name)
+        peers[name]?.announcedHead = head
+        return .send(.status(head: head, held: peers[name]?.appliedHead ?? LogMark()), to: name)
     }
 
     /// Requests the next page, unless the peer's log has been read to its end or a request is in flight.
-    private mutating func follow(_ name: String, to head: LogMark, at now: Instant) -> [Action] {
+    private mutating func fetchIfBehind(_ name: String, to head: LogMark, at now: Instant) -> [Action] {
         guard var peer = peers[name] else { return [] }
         defer { peers[name] = peer }
         peer.head = head
-        guard head != peer.held else {
+        guard head != peer.appliedHead else {
             peer.behindSince = nil
             return []
         }
         peer.behindSince = peer.behindSince ?? now
-        if let requested = peer.requestedAt, now - requested < Replication.retry { return [] }
+        if let requested = peer.requestedAt, now - requested < Replication.retryInterval { return [] }
         peer.requestedAt = now
         return [.send(.fetch(after: cursor(name), session: session), to: name)]
     }

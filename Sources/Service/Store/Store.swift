@@ -14,18 +14,18 @@ package final class Store: @unchecked Sendable {
         /// Sends a message to a node's `receive`. It may be lost.
         package var send: @Sendable ([UInt8], String) -> Void
         /// Called with the entries that changed, before the change is acknowledged to anyone.
-        package var changed: @Sendable ([StoreEntry]) -> Void
+        package var onChange: @Sendable ([StoreEntry]) -> Void
         /// Called with a failure to log. Consecutive identical failures are reported once.
-        package var failed: @Sendable (String) -> Void
+        package var onFailure: @Sendable (String) -> Void
 
         package init(
             now: @escaping @Sendable () -> Now, send: @escaping @Sendable ([UInt8], String) -> Void,
-            changed: @escaping @Sendable ([StoreEntry]) -> Void, failed: @escaping @Sendable (String) -> Void
+            onChange: @escaping @Sendable ([StoreEntry]) -> Void, onFailure: @escaping @Sendable (String) -> Void
         ) {
             self.now = now
             self.send = send
-            self.changed = changed
-            self.failed = failed
+            self.onChange = onChange
+            self.onFailure = onFailure
         }
     }
 
@@ -33,20 +33,20 @@ package final class Store: @unchecked Sendable {
         /// The number of visible entries in each collection. It reflects expiries within a minute.
         package var counts: [String: Int] = [:]
         /// The peers whose changes this node has applied completely.
-        package var caughtUp: Set<String> = []
+        package var caughtUpPeers: Set<String> = []
         /// The peers whose logs this node is still reading for the first time since it opened its file.
-        package var unread: Set<String> = []
+        package var peersInInitialSync: Set<String> = []
         /// An upper bound on the changes still to fetch, for each peer that has been ahead for `backlogDelay`.
         package var backlog: [String: Int] = [:]
         /// The last read and write errors. Each is cleared when the next operation of its kind succeeds.
         package var readFailure: DatabaseError?
         package var writeFailure: DatabaseError?
         /// The paths of damaged files that were renamed. They are listed until the operator deletes them.
-        package var damaged: [String] = []
+        package var damagedFiles: [String] = []
     }
 
     private struct Waiter {
-        enum Goal { case held(position: Int64), passed(barrier: Int64) }
+        enum Goal { case storedByMajority(position: Int64), passed(barrier: Int64) }
 
         let goal: Goal
         let deadline: Instant
@@ -57,42 +57,42 @@ package final class Store: @unchecked Sendable {
     private static let backlogDelay = Duration.seconds(10)
 
     private let directory: String
-    private let overwrites: Bool
+    private let usesSecureDelete: Bool
     private let environment: Environment
     private let thread = WorkThread("store")
     private let snapshotThread = WorkThread("store-snapshot")
-    private let published = Mutex(Status())
+    private let publishedStatus = Mutex(Status())
     /// Nil until the first use, and while the file cannot be opened.
     private var replica: StoreReplica?
     private var peers: Set<String>
     private var waiters: [Waiter] = []
     private var salvage: Salvage?
-    private var nextReview = Instant(nanoseconds: .min)
+    private var nextMaintenance = Instant(nanoseconds: .min)
     private var lastReportedFailure = ""
     private let oldestChange = Mutex<WallTime?>(nil)
 
     /// - Parameter peers: The names of the other known nodes, alive or not.
     /// - Parameter overwrites: Whether replaced and discarded values are overwritten in the file.
-    package init(directory: String, peers: Set<String>, overwrites: Bool = false, _ environment: Environment) {
-        self.overwrites = overwrites
+    package init(directory: String, peers: Set<String>, usesSecureDelete: Bool = false, _ environment: Environment) {
+        self.usesSecureDelete = usesSecureDelete
         self.directory = directory
         self.peers = peers
         self.environment = environment
     }
 
     /// The last published status. Reading it never waits for the store's thread.
-    package var status: Status { published.withLock { $0 } }
+    package var status: Status { publishedStatus.withLock { $0 } }
 
     /// Returns the earliest timestamp among the entries that were stored since the last call; nil if none were.
     package func takeOldestChange() -> WallTime? { oldestChange.withLock { $0.take() } }
 
     package func stop() {
-        thread.begin { [self] in
+        thread.enqueue { [self] in
             abandonWaiters()
             (replica, salvage) = (nil, nil)
         }
         thread.stop()
-        snapshotThread.abandon()
+        snapshotThread.stopWithoutWaiting()
     }
 
     // MARK: Reading and writing
@@ -101,7 +101,7 @@ package final class Store: @unchecked Sendable {
         _ body: @escaping @Sendable (StoreFile) throws(DatabaseError) -> Value
     ) async -> Result<Value, DatabaseError> {
         await thread.run { [self] in
-            attempt(publishing: replica == nil) { replica throws(DatabaseError) in try body(replica.file) }
+            withReplica(publishing: replica == nil) { replica throws(DatabaseError) in try body(replica.file) }
         }
     }
 
@@ -121,12 +121,12 @@ package final class Store: @unchecked Sendable {
     }
 
     /// Empties the write-ahead log, which still holds replaced values. Waits for running snapshots first, as they block truncation.
-    package func truncateLog() async throws(DatabaseError) {
+    package func truncateWriteAheadLog() async throws(DatabaseError) {
         try await snapshotThread.run { [self] () -> Result<Void, DatabaseError> in
             let results = Mailbox<Result<Void, DatabaseError>>()
-            thread.begin { [self] in
+            thread.enqueue { [self] in
                 results.put(
-                    attempt { replica throws(DatabaseError) in
+                    withReplica { replica throws(DatabaseError) in
                         try replica.file.database.run("PRAGMA wal_checkpoint(TRUNCATE)")
                     })
             }
@@ -147,9 +147,9 @@ package final class Store: @unchecked Sendable {
         _ decide: @escaping @Sendable (StoreFile) throws(DatabaseError) -> ([StoreEntry], Value),
         done: @escaping @Sendable (Result<Value, DatabaseError>) -> Void
     ) {
-        thread.begin { [self] in
+        thread.enqueue { [self] in
             done(
-                attempt(writing: true) { replica throws(DatabaseError) in
+                withReplica(writing: true) { replica throws(DatabaseError) in
                     let (entries, value) = try decide(replica.file)
                     try replica.commit(entries, .write, at: environment.now())
                     return value
@@ -161,14 +161,14 @@ package final class Store: @unchecked Sendable {
     /// continues after a timeout.
     package func write(_ entries: [StoreEntry], within timeout: Duration) async -> Result<Bool, DatabaseError> {
         await wait(within: timeout, writing: true) { replica, now throws(DatabaseError) in
-            .held(position: try replica.commit(entries, .write, at: now))
+            .storedByMajority(position: try replica.commit(entries, .write, at: now))
         }
     }
 
     /// Returns whether a majority of the nodes stored all earlier changes of this node in time.
-    package func confirm(within timeout: Duration) async -> Bool {
+    package func waitForMajority(within timeout: Duration) async -> Bool {
         let result = await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
-            .held(position: try replica.announce(at: now))
+            .storedByMajority(position: try replica.announce(at: now))
         }
         // The failure is logged, and published in `status`.
         return (try? result.get()) == true
@@ -186,8 +186,8 @@ package final class Store: @unchecked Sendable {
         for begin: @escaping @Sendable (inout StoreReplica, Now) throws(DatabaseError) -> Waiter.Goal
     ) async -> Result<Bool, DatabaseError> {
         await withCheckedContinuation { continuation in
-            thread.begin { [self] in
-                let result = attempt(writing: writing) { replica throws(DatabaseError) in
+            thread.enqueue { [self] in
+                let result = withReplica(writing: writing) { replica throws(DatabaseError) in
                     try begin(&replica, environment.now())
                 }
                 switch result {
@@ -207,10 +207,10 @@ package final class Store: @unchecked Sendable {
     package func merge(
         _ entries: @escaping @Sendable () -> [StoreEntry], done: @escaping @Sendable (DatabaseError?) -> Void
     ) {
-        thread.begin { [self] in
+        thread.enqueue { [self] in
             let entries = entries()
             guard !entries.isEmpty else { return done(nil) }
-            let result = attempt(writing: true) { replica throws(DatabaseError) in
+            let result = withReplica(writing: true) { replica throws(DatabaseError) in
                 try replica.commit(entries, .merge, at: environment.now())
             }
             if case .failure(let error) = result { done(error) } else { done(nil) }
@@ -227,16 +227,17 @@ package final class Store: @unchecked Sendable {
     // MARK: Replication
 
     package func receive(_ bytes: [UInt8], from peer: String) {
-        thread.begin { [self] in
+        thread.enqueue { [self] in
             do throws(MalformedBytes) {
                 let message = try StoreMessage(bytes)
                 // An empty page or the response to a barrier writes nothing, so it must not clear a write failure.
                 let session = replica?.replication.session
                 let isWrite =
-                    if case .page(let page) = message { page.requester == session && !page.entries.isEmpty } else {
+                    if case .page(let page) = message { page.requesterSession == session && !page.entries.isEmpty } else
+                    {
                         false
                     }
-                attempt(writing: isWrite) { replica throws(DatabaseError) in
+                withReplica(writing: isWrite) { replica throws(DatabaseError) in
                     try replica.receive(message, from: peer, at: environment.now())
                 }
             } catch {
@@ -251,15 +252,17 @@ package final class Store: @unchecked Sendable {
             peers = names
             let now = environment.now()
             if replica?.file.hasUnsavedCursors == true {
-                attempt(writing: true) { replica throws(DatabaseError) in try replica.file.saveCursors() }
+                withReplica(writing: true) { replica throws(DatabaseError) in try replica.file.saveCursors() }
             }
-            attempt { replica throws(DatabaseError) in
+            withReplica { replica throws(DatabaseError) in
                 try replica.tick(peers: names, at: now)
                 // Start a new barrier in case messages were lost. It also satisfies the waiters of earlier barriers.
                 if waiters.contains(where: { if case .passed = $0.goal { true } else { false } }) {
                     try replica.beginBarrier(at: now)
                 }
-                if now.instant >= nextReview || !status.damaged.isEmpty { try review(replica, at: now) }
+                if now.instant >= nextMaintenance || !status.damagedFiles.isEmpty {
+                    try runMaintenance(replica, at: now)
+                }
             }
         }
     }
@@ -269,7 +272,7 @@ package final class Store: @unchecked Sendable {
         waiters.removeAll { waiter in
             let isReached =
                 switch waiter.goal {
-                case .held(let position): replica?.replication.isHeldByMajority(position) == true
+                case .storedByMajority(let position): replica?.replication.isHeldByMajority(position) == true
                 case .passed(let barrier): replica?.replication.hasPassed(barrier) == true
                 }
             guard isReached || now >= waiter.deadline else { return false }
@@ -290,7 +293,7 @@ package final class Store: @unchecked Sendable {
     ///
     /// - Parameter publishing: False for a plain read of an open file, which leaves nothing to publish.
     @discardableResult
-    private func attempt<Value>(
+    private func withReplica<Value>(
         writing: Bool = false, publishing: Bool = true, _ work: (inout StoreReplica) throws(DatabaseError) -> Value
     ) -> Result<Value, DatabaseError> {
         let result = Result { () throws(DatabaseError) -> Value in
@@ -307,7 +310,7 @@ package final class Store: @unchecked Sendable {
             reportFailure(error.description)
             if error.isDamaged { setFileAside() }
         }
-        published.withLock { if writing { $0.writeFailure = failure } else { $0.readFailure = failure } }
+        publishedStatus.withLock { if writing { $0.writeFailure = failure } else { $0.readFailure = failure } }
         resumeWaiters()
         return result
     }
@@ -316,46 +319,46 @@ package final class Store: @unchecked Sendable {
         try mappingFileErrors { () throws(FileError) in try makeDirectory(directory) }
         let session = Int64(truncatingIfNeeded: randomBits()) | 1
         var replica = StoreReplica(
-            try StoreFile(directory + "/" + Store.fileName, overwrites: overwrites), session: session)
+            try StoreFile(directory + "/" + Store.fileName, overwrites: usesSecureDelete), session: session)
         let now = environment.now()
         try replica.tick(peers: peers, at: now)
-        try review(replica, at: now)
+        try runMaintenance(replica, at: now)
         return replica
     }
 
     private func publish(_ replica: inout StoreReplica) {
         let now = environment.now()
-        if !replica.changed.isEmpty {
-            environment.changed(replica.changed)
-            let oldest = replica.changed.lazy.map(\.time).min()
+        if !replica.changedEntries.isEmpty {
+            environment.onChange(replica.changedEntries)
+            let oldest = replica.changedEntries.lazy.map(\.time).min()
             oldestChange.withLock { $0 = [$0, oldest].compactMap(\.self).min() }
             let counts = replica.file.countsAtLastChange
-            published.withLock { $0.counts = counts }
+            publishedStatus.withLock { $0.counts = counts }
         }
         for (message, peer) in replica.outbox { environment.send(message.encoded, peer) }
-        (replica.changed, replica.outbox) = ([], [])
-        let (caughtUp, unread) = (replica.replication.caughtUp, replica.replication.unread)
+        (replica.changedEntries, replica.outbox) = ([], [])
+        let (caughtUp, unread) = (replica.replication.caughtUpPeers, replica.replication.peersInInitialSync)
         let backlog = replica.replication.backlog(since: now.instant + (.zero - Store.backlogDelay))
-        published.withLock { ($0.caughtUp, $0.unread, $0.backlog) = (caughtUp, unread, backlog) }
+        publishedStatus.withLock { ($0.caughtUpPeers, $0.peersInInitialSync, $0.backlog) = (caughtUp, unread, backlog) }
     }
 
     /// Recounts the entries, lists the damaged files, and starts salvaging one if any is waiting.
-    private func review(_ replica: StoreReplica, at now: Now) throws(DatabaseError) {
-        nextReview = now.instant + .minutes(1)
+    private func runMaintenance(_ replica: StoreReplica, at now: Now) throws(DatabaseError) {
+        nextMaintenance = now.instant + .minutes(1)
         let counts = try replica.file.counts(at: now.wall)
         let paths = try mappingFileErrors { () throws(FileError) in try directoryEntries(directory) }
             .sorted().map { directory + "/" + $0 }
         let damaged = paths.filter { $0.hasSuffix(".salvage") || $0.hasSuffix(".damaged") }
-        published.withLock { ($0.counts, $0.damaged) = (counts, damaged) }
+        publishedStatus.withLock { ($0.counts, $0.damagedFiles) = (counts, damaged) }
         guard salvage == nil, let path = damaged.first(where: { $0.hasSuffix(".salvage") }) else { return }
         salvage = Salvage(path)
-        thread.begin { [self] in continueSalvage() }
+        thread.enqueue { [self] in continueSalvage() }
     }
 
     private func reportFailure(_ text: String) {
         guard text != lastReportedFailure else { return }
         lastReportedFailure = text
-        environment.failed(text)
+        environment.onFailure(text)
     }
 
     private func mappingFileErrors<Value>(_ work: () throws(FileError) -> Value) throws(DatabaseError) -> Value {
@@ -369,7 +372,7 @@ package final class Store: @unchecked Sendable {
     private func setFileAside() {
         replica = nil
         abandonWaiters()
-        published.withLock { $0.caughtUp = [] }
+        publishedStatus.withLock { $0.caughtUpPeers = [] }
         let path = directory + "/" + Store.fileName
         let aside = "\(directory)/\(environment.now().wall.milliseconds).salvage"
         // Rename the database file last, so that a new database can never be opened with the old write-ahead log.
@@ -379,10 +382,10 @@ package final class Store: @unchecked Sendable {
     }
 
     /// Salvages one batch of entries per call, so that lookups are served in between. After a failure or a crash,
-    /// `review` restarts the salvage.
+    /// `runMaintenance` restarts the salvage.
     private func continueSalvage() {
         guard var current = salvage.take() else { return }
-        let result = attempt(writing: true) { replica throws(DatabaseError) -> Bool in
+        let result = withReplica(writing: true) { replica throws(DatabaseError) -> Bool in
             guard let entries = try current.next() else { return false }
             try replica.commit(entries, .merge, at: environment.now())
             return true
@@ -390,7 +393,7 @@ package final class Store: @unchecked Sendable {
         guard case .success(let hasMore) = result else { return }
         if hasMore {
             salvage = current
-            return thread.begin { [self] in continueSalvage() }
+            return thread.enqueue { [self] in continueSalvage() }
         }
         let path = current.path
         // Replacing the reader closes the damaged file, which removes its write-ahead log.

@@ -3,10 +3,10 @@ package import Primitives
 /// The value of one key in one collection, or the marker of its removal.
 package struct StoreEntry: Hashable, Sendable {
     /// The maximum length in bytes of a key or a collection name.
-    package static let maximumKey = 512
-    package static let maximumValue = 1 << 20
+    package static let maximumKeySize = 512
+    package static let maximumValueSize = 1 << 20
     /// The valid times in milliseconds. The limit is far beyond any real clock, and leaves room against overflow.
-    private static let times: ClosedRange<Int64> = 0...1 << 60
+    private static let validTimeRange: ClosedRange<Int64> = 0...1 << 60
 
     package var collection: String
     package var key: String
@@ -37,14 +37,14 @@ package struct StoreEntry: Hashable, Sendable {
     }
 
     /// Why the entry cannot be stored; nil if it can.
-    package var defect: String? {
-        for name in [collection, key] where name.isEmpty || name.utf8.count > StoreEntry.maximumKey {
-            return "a key or collection name must have 1 to \(StoreEntry.maximumKey) bytes, got \(name.utf8.count)"
+    package var validationError: String? {
+        for name in [collection, key] where name.isEmpty || name.utf8.count > StoreEntry.maximumKeySize {
+            return "a key or collection name must have 1 to \(StoreEntry.maximumKeySize) bytes, got \(name.utf8.count)"
         }
-        if value.count > StoreEntry.maximumValue {
-            return "a value can have at most \(StoreEntry.maximumValue) bytes, got \(value.count)"
+        if value.count > StoreEntry.maximumValueSize {
+            return "a value can have at most \(StoreEntry.maximumValueSize) bytes, got \(value.count)"
         }
-        let isInRange = StoreEntry.times.contains(time.milliseconds) && expiry?.milliseconds ?? 1 > 0
+        let isInRange = StoreEntry.validTimeRange.contains(time.milliseconds) && expiry?.milliseconds ?? 1 > 0
         return isInRange ? nil : "the time or expiry of \(key) is out of range"
     }
 
@@ -62,17 +62,17 @@ package struct StoreEntry: Hashable, Sendable {
         writer.writeString(Array(collection.utf8))
         writer.writeString(Array(key.utf8))
         writer.writeString(value)
-        writer.writeVariable(UInt64(bitPattern: expiry?.milliseconds ?? 0))
-        writer.writeVariable(UInt64(bitPattern: time.milliseconds))
+        writer.writeVarint(UInt64(bitPattern: expiry?.milliseconds ?? 0))
+        writer.writeVarint(UInt64(bitPattern: time.milliseconds))
     }
 
     init(from reader: inout ByteReader) throws(MalformedBytes) {
         collection = try reader.readText()
         key = try reader.readText()
         value = try reader.readBytes()
-        let end = Int64(bitPattern: try reader.readVariable())
+        let end = Int64(bitPattern: try reader.readVarint())
         expiry = end == 0 ? nil : WallTime(milliseconds: end)
-        time = WallTime(milliseconds: Int64(bitPattern: try reader.readVariable()))
-        if let defect { throw MalformedBytes(defect) }
+        time = WallTime(milliseconds: Int64(bitPattern: try reader.readVarint()))
+        if let validationError { throw MalformedBytes(validationError) }
     }
 }

@@ -34,10 +34,10 @@ package struct StoreExport: Sendable {
 }
 
 extension StoreFile {
-    package var head: Int64 { log.head.position }
+    package var headPosition: Int64 { log.head.position }
 
     /// How far the log of each peer has been applied.
-    package var applied: [String: Int64] { log.cursors.mapValues(\.position) }
+    package var appliedPositionsByPeer: [String: Int64] { log.cursors.mapValues(\.position) }
 
     package func export(after cursor: StoreExport.Cursor, bytes: Int) throws(DatabaseError) -> StoreExport {
         let page = try changes(after: cursor, bytes: bytes)
@@ -51,7 +51,9 @@ extension StoreFile {
         let after = LogMark(session: cursor.session, position: cursor.position)
         // A page omits the entries that came from the requester. Use an id that matches none: sessions are odd, local writes are 0.
         let nobody: Int64 = 2
-        var page = StorePage(after: after, requester: nobody, sender: 0, through: head, head: log.head, entries: [])
+        var page = StorePage(
+            after: after, requesterSession: nobody, senderSession: 0, endPosition: headPosition, head: log.head,
+            entries: [])
         try fill(&page, after: log.position(of: after), bytes: bytes)
         return (page.entries, .init(session: page.end.session, position: page.end.position), page.end == page.head)
     }
@@ -60,9 +62,9 @@ extension StoreFile {
 /// Follows the entries of one range of keys in the order of this node's log.
 extension StoreFile {
     /// The most rows of the log that one call walks through.
-    private static let window: Int64 = 20_000
+    private static let maximumRowsPerScan: Int64 = 20_000
 
-    package var end: StoreExport.Cursor { .init(session: log.head.session, position: head) }
+    package var endCursor: StoreExport.Cursor { .init(session: log.head.session, position: headPosition) }
 
     /// For each peer, a position in its log up to which this node has every entry.
     package var peerCursors: [String: StoreExport.Cursor] {
@@ -74,7 +76,7 @@ extension StoreFile {
         log.sessions[cursor.session].map { min($0, cursor.position) }
     }
 
-    /// Returns the next entries after a log position. `end` is the position reached, which is `head` if there are no more.
+    /// Returns the next entries after a log position. `end` is the position reached, which is `headPosition` if there are no more.
     package func entries(in collection: String, keys: Range<String>, afterPosition after: Int64, limit: Int)
         throws(DatabaseError) -> (entries: [(position: Int64, entry: StoreEntry)], end: Int64)
     {
@@ -83,16 +85,16 @@ extension StoreFile {
             .text(collection), .text(keys.lowerBound), .text(keys.upperBound), .integer(after),
         ]
         var positions: [Int64] = []
-        var end = min(head, after + StoreFile.window)
+        var end = min(headPosition, after + StoreFile.maximumRowsPerScan)
         try database.run(
             "SELECT position FROM entries NOT INDEXED WHERE \(condition) AND position <= ? ORDER BY position LIMIT ?",
             values + [.integer(end), .integer(Int64(limit))]
         ) { positions.append($0.integer(0)) }
-        if positions.isEmpty, end < head {
+        if positions.isEmpty, end < headPosition {
             // Few log entries are in this key range, so the key index finds the next one faster than a scan.
             try database.run("SELECT min(+position) FROM entries INDEXED BY entries_by_key WHERE \(condition)", values)
             {
-                end = $0.isNull(0) ? head : $0.integer(0) - 1
+                end = $0.isNull(0) ? headPosition : $0.integer(0) - 1
             }
         }
         var entries: [(position: Int64, entry: StoreEntry)] = []

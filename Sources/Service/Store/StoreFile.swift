@@ -18,7 +18,7 @@ package final class StoreFile {
     ]
     static let columns = "collection, key, value, expiry, time, checksum"
     /// The most keys that one call of a substring search examines.
-    private static let searchedAtOnce: Int64 = 50_000
+    private static let maximumKeysPerSearch: Int64 = 50_000
 
     let path: String
     let database: Database
@@ -89,7 +89,7 @@ package final class StoreFile {
         if !part.isEmpty {
             try database.run(
                 "SELECT key FROM entries WHERE collection = ? AND key > ? ORDER BY key LIMIT 1 OFFSET ?",
-                [.text(collection), .text(after), .integer(StoreFile.searchedAtOnce)]
+                [.text(collection), .text(after), .integer(StoreFile.maximumKeysPerSearch)]
             ) { end = $0.text(0) }
         }
         // Without `end`, a blob serves as an infinite upper bound, because SQLite sorts every blob after every text.
@@ -164,7 +164,7 @@ package final class StoreFile {
     /// Adds the changes after a position to the page, until it has about `bytes` bytes.
     func fill(_ page: inout StorePage, after: Int64, bytes: Int) throws(DatabaseError) {
         // Count a fixed overhead for every row, so that the scan stays short even if the requester already has all rows.
-        let (overhead, requester) = (64, page.requester)
+        let (overhead, requester) = (64, page.requesterSession)
         var (room, last) = (bytes, after)
         try database.run(
             """
@@ -176,7 +176,7 @@ package final class StoreFile {
             last = row.integer(0)
             room -= overhead + (row.integer(1) == requester ? 0 : Int(row.integer(2)))
         }
-        if room <= 0 { page.through = last }
+        if room <= 0 { page.endPosition = last }
         page.entries = try select(
             "position > ? AND position <= ? AND source != ?", [.integer(after), .integer(last), .integer(requester)])
     }
@@ -218,7 +218,7 @@ package final class StoreFile {
                 if case .write = origin { entry.time = max(now, old.map { $0.time + .milliseconds(1) } ?? now) }
                 // Removal markers never expire, and `counts` relies on their absence from the index of expiries.
                 if entry.value.isEmpty { entry.expiry = nil }
-                if let defect = entry.defect { throw .invalid(defect) }
+                if let defect = entry.validationError { throw .invalid(defect) }
                 if let old, !entry.supersedes(old) { continue }
                 new.head = LogMark(session: session, position: new.head.position + 1)
                 try insert(entry, at: new.head.position, source: source)

@@ -9,18 +9,18 @@ package struct LogMark: Hashable, Sendable {
 
 /// Consecutive changes of the sender's log.
 package struct StorePage: Hashable, Sendable {
-    /// `after` and `requester` echo the `fetch` that this page answers.
+    /// `after` and `requesterSession` echo the `fetch` that this page answers.
     var after: LogMark
-    var requester: Int64
+    var requesterSession: Int64
 
-    var sender: Int64
+    var senderSession: Int64
     /// The position up to which the page covers the log.
-    var through: Int64
+    var endPosition: Int64
     var head: LogMark
     var entries: [StoreEntry]
 
     /// Where the next page starts.
-    var end: LogMark { LogMark(session: head.session, position: through) }
+    var end: LogMark { LogMark(session: head.session, position: endPosition) }
 }
 
 /// What the stores of two nodes send each other (`store.md`).
@@ -44,9 +44,9 @@ package enum StoreMessage: Hashable, Sendable {
         case .page(let page):
             writer.write(UInt8(3))
             writer.write(page.after)
-            writer.write(page.requester)
-            writer.write(page.sender)
-            writer.write(page.through)
+            writer.write(page.requesterSession)
+            writer.write(page.senderSession)
+            writer.write(page.endPosition)
             writer.write(page.head)
             for entry in page.entries { entry.write(to: &writer) }
         }
@@ -60,8 +60,8 @@ package enum StoreMessage: Hashable, Sendable {
         case 2: self = .fetch(after: try reader.readMark(), session: try reader.read())
         case 3:
             var page = StorePage(
-                after: try reader.readMark(), requester: try reader.read(), sender: try reader.read(),
-                through: try reader.readPosition(), head: try reader.readMark(), entries: [])
+                after: try reader.readMark(), requesterSession: try reader.read(), senderSession: try reader.read(),
+                endPosition: try reader.readPosition(), head: try reader.readMark(), entries: [])
             while !reader.isAtEnd { page.entries.append(try StoreEntry(from: &reader)) }
             self = .page(page)
         case let kind: throw MalformedBytes("unknown store message type \(kind)")

@@ -50,7 +50,7 @@ extension StoreFile {
             DELETE FROM entries WHERE position IN (
                 SELECT position FROM entries WHERE collection = ? AND expiry < ? ORDER BY expiry LIMIT ?)
             """, [.text(collection), .integer(end.milliseconds), .integer(Int64(limit))])
-        return database.changes
+        return database.changedRowCount
     }
 
     /// Deletes the removal markers that come before the first log entry written at or after `time`. Returns how many it deleted.
@@ -61,7 +61,7 @@ extension StoreFile {
                 SELECT position FROM entries WHERE length(value) = 0 AND position < coalesce(
                     (SELECT position FROM entries WHERE time >= ?1 ORDER BY position LIMIT 1), ?2) LIMIT ?3)
             """, [.integer(time.milliseconds), .integer(.max), .integer(Int64(limit))])
-        return database.changes
+        return database.changedRowCount
     }
 
     /// Deletes those entries that are unchanged since they were read from this node's file, and leaves no removal markers.
@@ -82,7 +82,7 @@ extension StoreFile {
         try database.run(
             "DELETE FROM entries WHERE position IN (SELECT position FROM entries WHERE collection = ? LIMIT ?)",
             [.text(collection), .integer(Int64(limit))])
-        guard database.changes < limit else { return true }
+        guard database.changedRowCount < limit else { return true }
         try database.run("DELETE FROM counts WHERE collection = ?", [.text(collection)])
         return false
     }

@@ -9,7 +9,7 @@ struct StoreReplica {
     var pageBytes = 256 << 10
     /// The messages to send and the entries that changed. The caller drains both.
     var outbox: [(message: StoreMessage, peer: String)] = []
-    var changed: [StoreEntry] = []
+    var changedEntries: [StoreEntry] = []
 
     /// - Parameter session: A random, nonzero id for this opening of the file.
     init(_ file: StoreFile, session: Int64) {
@@ -30,7 +30,7 @@ struct StoreReplica {
     mutating func commit(_ entries: [StoreEntry], _ origin: StoreFile.Origin, at now: Now) throws(DatabaseError)
         -> Int64
     {
-        changed += try file.commit(entries, origin, session: replication.session, at: now.wall)
+        changedEntries += try file.commit(entries, origin, session: replication.session, at: now.wall)
         return try announce(at: now)
     }
 
@@ -44,7 +44,7 @@ struct StoreReplica {
     @discardableResult
     mutating func beginBarrier(at now: Now) throws(DatabaseError) -> Int64 {
         try perform(replication.beginBarrier(), now)
-        return replication.barrier
+        return replication.latestBarrier
     }
 
     private mutating func perform(_ actions: [Replication.Action], _ now: Now) throws(DatabaseError) {
@@ -55,8 +55,9 @@ struct StoreReplica {
                 try file.fill(&page, after: after, bytes: pageBytes)
                 outbox.append((.page(page), peer))
             case .apply(let page, let peer):
-                changed += try file.commit(
-                    page.entries, .peer(peer, session: page.sender, cursor: page.end), session: replication.session,
+                changedEntries += try file.commit(
+                    page.entries, .peer(peer, session: page.senderSession, cursor: page.end),
+                    session: replication.session,
                     at: now.wall)
                 try perform(replication.handleAppliedPage(page, from: peer, file.log, at: now.instant), now)
             }

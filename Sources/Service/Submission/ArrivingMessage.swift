@@ -17,7 +17,7 @@ package final class ArrivingMessage {
     /// Larger messages go to the spool while they arrive.
     static let spoolThreshold = Node.inlineLimit - maximumFeedSize
     /// How many bytes of an incoming bounce or complaint are kept. Its machine-readable part precedes the returned message.
-    static let reportLimit = 1 << 20
+    static let maximumReportSize = 1 << 20
 
     package enum Purpose {
         case mail, report
@@ -39,14 +39,14 @@ package final class ArrivingMessage {
     private var collector: ContentCollector
     private var framing: ContentFraming
     private var content = SpooledContent()
-    private var loss: Reply?
+    private var spoolFailureReply: Reply?
     private var isRepaired = false
-    private var recognition: Recognition
+    private var fingerprinter: MessageFingerprinter
     /// Signed mail is made 7-bit first, so that no later server has to change it (RFC 6376 §5.3).
-    private var sevenBit: SevenBitContent?
+    private var sevenBitEncoder: SevenBitContent?
     private var stream: StreamID?
     /// The buffer capacity that is counted in `Pipeline.contentInMemory`.
-    private var held = 0
+    private var accountedMemoryBytes = 0
     /// Nil if the message is not to be signed.
     package private(set) var digest: MessageDigest?
     // Valid after `end`.
@@ -63,11 +63,15 @@ package final class ArrivingMessage {
         self.rewrite = rewrite
         self.collector = collector
         framing = .data(declaredSize: envelope.declaredSize)
-        let removed = purpose == .mail ? pipeline.removedFields : purpose == .request ? Recognition.envelopeFields : []
-        recognition = Recognition(keyField: purpose == .mail ? pipeline.keyField : [], removing: removed, and: fields)
+        let removed =
+            purpose == .mail ? pipeline.removedFields : purpose == .request ? MessageFingerprinter.envelopeFields : []
+        fingerprinter = MessageFingerprinter(
+            idempotencyHeaderName: purpose == .mail ? pipeline.idempotencyHeaderName : [], removing: removed,
+            and: fields)
         digest = purpose == .mail || purpose == .request ? pipeline.signer.digest : nil
-        content.tail.reserveCapacity(min(Int(clamping: envelope.declaredSize ?? 0), pipeline.contentShare) + 4096)
-        hold(content.tail.capacity)
+        content.tail.reserveCapacity(
+            min(Int(clamping: envelope.declaredSize ?? 0), pipeline.bufferLimitPerMessage) + 4096)
+        updateMemoryAccounting(content.tail.capacity)
     }
 
     /// Frees the message's spool space. If the message was not submitted, also aborts the stream that it began in the journal.
@@ -75,7 +79,7 @@ package final class ArrivingMessage {
         if let begun = stream.take() { pipeline.node.abortStream(begun) }
         pipeline.spool.release(content.extents)
         content = SpooledContent()
-        hold(0)
+        updateMemoryAccounting(0)
     }
 
     // MARK: Receiving
@@ -91,7 +95,7 @@ package final class ArrivingMessage {
     func receive(_ bytes: [UInt8]) async {
         for start in stride(from: 0, to: bytes.count, by: ArrivingMessage.maximumFeedSize) {
             bytes[start...].prefix(ArrivingMessage.maximumFeedSize).withUnsafeBytes { feed(chunk: $0) }
-            await makeRoom()
+            await spillToSpoolIfNeeded()
         }
     }
 
@@ -104,38 +108,40 @@ package final class ArrivingMessage {
     package var receivedSize: UInt64 { collector.result.size }
 
     /// Why the message will be rejected, if that is known already.
-    package var refusal: Reply? { loss ?? collector.refusal }
+    package var refusal: Reply? { spoolFailureReply ?? collector.refusal }
 
-    /// Updates `Pipeline.contentInMemory`, and returns whether more content can be fed before `makeRoom` must be called.
+    /// Updates `Pipeline.contentInMemory`, and returns whether more content can be fed before `spillToSpoolIfNeeded` must be called.
     ///
     /// This method and `feed` may run on another thread, while the task that owns the message is suspended.
     package func hasRoom() -> Bool {
-        hold(content.tail.capacity)
-        return !collector.isRefused && loss == nil && content.tail.count <= pipeline.contentShare
+        updateMemoryAccounting(content.tail.capacity)
+        return !collector.isRefused && spoolFailureReply == nil && content.tail.count <= pipeline.bufferLimitPerMessage
     }
 
     /// Moves the buffered content to the spool, or discards it if it is not needed, so that memory stays bounded.
-    package func makeRoom() async {
-        if collector.isRefused || loss != nil { return release() }
-        hold(content.tail.capacity)
+    package func spillToSpoolIfNeeded() async {
+        if collector.isRefused || spoolFailureReply != nil { return release() }
+        updateMemoryAccounting(content.tail.capacity)
         if purpose == .report {
-            content.tail.removeLast(max(0, content.tail.count - ArrivingMessage.reportLimit))
-        } else if content.tail.count > pipeline.contentShare, !staysInMemory {
+            content.tail.removeLast(max(0, content.tail.count - ArrivingMessage.maximumReportSize))
+        } else if content.tail.count > pipeline.bufferLimitPerMessage, !staysInMemory {
             // Do not spool while the disk is low (452): the remaining space is kept for the journals.
-            if let reply = pipeline.node.admission(), reply.code == 452 { return loss = reply }
+            if let reply = pipeline.node.admissionRefusal(), reply.code == 452 { return spoolFailureReply = reply }
             content = await pipeline.spool.thread.run { [content, spool = pipeline.spool] in
                 var content = content
                 content.spill(to: spool)
                 return content
             }
-            content.tail.reserveCapacity(pipeline.contentShare)
-            loss = content.failure.map { pipeline.refusal(for: $0).reply }
+            content.tail.reserveCapacity(pipeline.bufferLimitPerMessage)
+            spoolFailureReply = content.failure.map { pipeline.refusal(for: $0).reply }
         }
     }
 
-    private func hold(_ count: Int) {
-        if count != held { pipeline.contentInMemory.add(count - held, ordering: .relaxed) }
-        held = count
+    private func updateMemoryAccounting(_ count: Int) {
+        if count != accountedMemoryBytes {
+            pipeline.contentInMemory.add(count - accountedMemoryBytes, ordering: .relaxed)
+        }
+        accountedMemoryBytes = count
     }
 
     // MARK: Processing
@@ -162,22 +168,23 @@ package final class ArrivingMessage {
         for extent in content.extents {
             piece += try await read(extent)
             guard !hasHeader || piece.count >= summary.headerSize else { continue }
-            recognition.consume(&piece)
+            fingerprinter.consume(&piece)
             if hasHeader { try processHeader(in: &piece, isWhole: false, user: user, senders) }
-            piece = sevenBit?.append(piece[...]) ?? piece
+            piece = sevenBitEncoder?.append(piece[...]) ?? piece
             digest?.append(piece)
-            try await send(piece)
+            try await appendToJournal(piece)
             (piece, hasHeader) = ([], false)
         }
         if piece.isEmpty { swap(&piece, &content.tail) } else { piece += content.tail }
-        if purpose != .imported { fingerprint = recognition.finish(&piece, envelope, &summary, user: user) }
+        if purpose != .imported { fingerprint = fingerprinter.finish(&piece, envelope, &summary, user: user) }
         if hasHeader { try processHeader(in: &piece, isWhole: true, user: user, senders) }
         finish(&piece)
-        let bulk = pipeline.bulkFields.take(from: &summary.headerFields, recipients: envelope.recipients.count)
+        let bulk = pipeline.bulkFields.extractBulkMarker(
+            from: &summary.headerFields, recipients: envelope.recipients.count)
         // An import brings its own stored fields.
         if let bulk, purpose != .imported { summary.headerFields.append(bulk) }
         guard stream != nil || piece.count > Node.inlineLimit && !staysInMemory else { return .inline(piece) }
-        return .streamed(try await send(piece))
+        return .streamed(try await appendToJournal(piece))
     }
 
     /// After `validate`: whether the header has one of `Pipeline.optionFields`.
@@ -194,7 +201,7 @@ package final class ArrivingMessage {
         var (bytes, extents) = ([UInt8](), content.extents[...])
         while bytes.count < summary.headerSize, let extent = extents.popFirst() { bytes += try await read(extent) }
         if extents.isEmpty { bytes += content.tail }
-        guard names?.contains(where: { !HeaderSection.places(of: $0, inStuffed: bytes).isEmpty }) != false else {
+        guard names?.contains(where: { !HeaderSection.fieldRanges(of: $0, inStuffed: bytes).isEmpty }) != false else {
             return nil
         }
         defer { release() }
@@ -213,13 +220,13 @@ package final class ArrivingMessage {
         let defaults = MessageRepair.Defaults(domain: domain, author: addsFrom ? author : nil)
         let (original, spool) = (content, pipeline.spool)
         defer { spool.release(original.extents) }
-        let repair = { @Sendable [framing, fields = pipeline.headerFields] in
+        let repair = { @Sendable [framing, fields = pipeline.collectedFieldNames] in
             original.repaired(framing, defaults, headerFields: fields, spool: spool)
         }
-        let originalAuthor = summary.author
+        let originalAuthor = summary.authorHash
         (content, summary) = original.extents.isEmpty ? repair() : await spool.repairThread.run(repair)
         // Keep the original author hash. A From that the repair added is the envelope sender, which may vary by recipient (VERP).
-        summary.author = originalAuthor
+        summary.authorHash = originalAuthor
         if let failure = content.failure { throw pipeline.refusal(for: failure) }
         if let reply = summary.refusal { throw Refusal(reply: reply) }
     }
@@ -235,10 +242,10 @@ package final class ArrivingMessage {
             summary.beginsWithHeader = true
         }
         // Encoding would break a signature that the client has made.
-        if summary.hasEightBit, digest?.isWanted(for: piece) == true,
-            HeaderSection.places(of: Array("dkim-signature".utf8), inStuffed: piece).isEmpty
+        if summary.hasEightBit, digest?.hasSigningKey(for: piece) == true,
+            HeaderSection.fieldRanges(of: Array("dkim-signature".utf8), inStuffed: piece).isEmpty
         {
-            sevenBit = SevenBitContent(signing: piece, isWhole: isWhole)
+            sevenBitEncoder = SevenBitContent(signing: piece, isWhole: isWhole)
         }
     }
 
@@ -260,8 +267,8 @@ package final class ArrivingMessage {
     }
 
     private func finish(_ piece: inout [UInt8]) {
-        rewrite?.apply(to: &summary.headerFields, wanted: pipeline.headerFields)
-        if sevenBit != nil, var encoding = sevenBit.take() {
+        rewrite?.apply(to: &summary.headerFields, wanted: pipeline.collectedFieldNames)
+        if sevenBitEncoder != nil, var encoding = sevenBitEncoder.take() {
             piece = encoding.append(piece[...]) + encoding.finish()
             summary.hasEightBit = encoding.hasEightBit
             summary.hasInternationalizedField = encoding.hasInternationalizedField
@@ -277,13 +284,15 @@ package final class ArrivingMessage {
 
     /// Appends to the message's stream in the journal.
     @discardableResult
-    private func send(_ piece: [UInt8]) async throws(Refusal) -> StreamID {
+    private func appendToJournal(_ piece: [UInt8]) async throws(Refusal) -> StreamID {
         let node = pipeline.node
         stream = stream ?? node.beginStream()
-        guard let stream else { throw Refusal(reply: node.admission() ?? .messageLost) }
+        guard let stream else { throw Refusal(reply: node.admissionRefusal() ?? .messageLost) }
         for start in stride(from: 0, to: piece.count, by: Node.inlineLimit) {
             let frame = piece.count > Node.inlineLimit ? Array(piece[start...].prefix(Node.inlineLimit)) : piece
-            guard await node.append(frame, to: stream) else { throw Refusal(reply: node.admission() ?? .messageLost) }
+            guard await node.append(frame, to: stream) else {
+                throw Refusal(reply: node.admissionRefusal() ?? .messageLost)
+            }
         }
         return stream
     }

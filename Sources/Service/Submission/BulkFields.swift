@@ -4,18 +4,18 @@ internal import Primitives
 /// Recognises bulk mail, so that a hold for a bad list can spare its sender's other mail.
 package struct BulkFields: Sendable {
     /// A message or a request with this many recipients is bulk mail, whatever its header says.
-    package static let leastRecipients = 20
+    package static let minimumRecipients = 20
     /// RFC 2919, RFC 2369 §3.2, RFC 2076 §3.9.
     static let names = ["list-id", "list-unsubscribe", "precedence"].map { Array($0.utf8) }
 
-    private let routed: [[UInt8]]
+    private let routingFieldNames: [[UInt8]]
 
     /// - Parameter routed: The names of the fields that stay, because routes match on them.
-    init(keeping routed: [[UInt8]] = []) { self.routed = routed }
+    init(keeping routed: [[UInt8]] = []) { self.routingFieldNames = routed }
 
     /// Removes these fields from the collected ones. Returns the `StoredField.bulk` of the message, if it is bulk mail.
-    func take(from fields: inout [[UInt8]], recipients: Int) -> [UInt8]? {
-        var isBulk = recipients >= Self.leastRecipients
+    func extractBulkMarker(from fields: inout [[UInt8]], recipients: Int) -> [UInt8]? {
+        var isBulk = recipients >= Self.minimumRecipients
         var list = ""
         fields.removeAll { field in
             let name = Array(field.prefix { $0 != 0x3a })
@@ -27,8 +27,8 @@ package struct BulkFields: Sendable {
             if !name.elementsEqual("precedence".utf8) || ["bulk", "list"].contains(where: { value.hasPrefix($0) }) {
                 isBulk = true
             }
-            return !routed.contains(name)
+            return !routingFieldNames.contains(name)
         }
-        return isBulk ? StoredField.bulk.with(list) : nil
+        return isBulk ? StoredField.bulk.encodedField(list) : nil
     }
 }

@@ -8,10 +8,10 @@ internal import Synchronization
 /// All sessions share one unlinked file in the data directory, divided into slots, so a message costs no descriptor and a crash
 /// leaves nothing behind. Nothing is synced, since no message in it has been acknowledged. `write` and `read` block.
 final class ContentSpool: Sendable {
-    private static let largestSlot = 256 << 10
+    private static let maximumSlotSize = 256 << 10
     /// Slots are multiples of a block, so the file has no holes. On a file system mounted with `discard`, deleting a file with
     /// 10,000 holes blocked the spool's thread for over 30 s.
-    private static let block = 4 << 10
+    private static let blockSize = 4 << 10
 
     struct Extent: Sendable {
         fileprivate let offset: UInt64
@@ -22,8 +22,8 @@ final class ContentSpool: Sendable {
     private struct Slots {
         var file: OpenFile?
         /// The offsets of free slots, by their size.
-        var free: [Int: [UInt64]] = [:]
-        var used = 0
+        var freeOffsetsBySize: [Int: [UInt64]] = [:]
+        var usedCount = 0
         var end: UInt64 = 0
     }
 
@@ -39,8 +39,8 @@ final class ContentSpool: Sendable {
 
     /// Writes the bytes and appends their locations to `extents`, which the caller must release even after an error.
     func write(_ bytes: [UInt8], to extents: inout [Extent]) throws(FileError) {
-        for start in stride(from: 0, to: bytes.count, by: Self.largestSlot) {
-            let piece = bytes[start...].prefix(Self.largestSlot)
+        for start in stride(from: 0, to: bytes.count, by: Self.maximumSlotSize) {
+            let piece = bytes[start...].prefix(Self.maximumSlotSize)
             let extent = allocate(piece.count)
             extents.append(extent)
             try file().write(piece, at: extent.offset)
@@ -56,22 +56,22 @@ final class ContentSpool: Sendable {
     /// Frees the extents' slots. When none is left in use, the file is closed, which frees its disk space.
     func release(_ extents: [Extent]) {
         guard !extents.isEmpty else { return }
-        thread.begin { [self] in
+        thread.enqueue { [self] in
             slots.withLock { slots in
-                for extent in extents { slots.free[extent.slotSize, default: []].append(extent.offset) }
-                slots.used -= extents.count
-                if slots.used == 0 { slots = Slots() }
+                for extent in extents { slots.freeOffsetsBySize[extent.slotSize, default: []].append(extent.offset) }
+                slots.usedCount -= extents.count
+                if slots.usedCount == 0 { slots = Slots() }
             }
         }
     }
 
     /// Takes the smallest free slot that fits, or adds one at the end of the file.
     private func allocate(_ count: Int) -> Extent {
-        let needed = (count + Self.block - 1) / Self.block * Self.block
+        let needed = (count + Self.blockSize - 1) / Self.blockSize * Self.blockSize
         return slots.withLock { slots in
-            slots.used += 1
-            for size in stride(from: needed, through: Self.largestSlot, by: Self.block) {
-                if let offset = slots.free[size]?.popLast() {
+            slots.usedCount += 1
+            for size in stride(from: needed, through: Self.maximumSlotSize, by: Self.blockSize) {
+                if let offset = slots.freeOffsetsBySize[size]?.popLast() {
                     return Extent(offset: offset, slotSize: size, count: count)
                 }
             }

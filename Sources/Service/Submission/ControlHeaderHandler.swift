@@ -12,10 +12,10 @@ package protocol ControlHeaderHandler: Sendable {
     /// Returns the id of the first copy; a test message gets a 250 without being queued.
     ///
     /// - Parameter isClientGone: Called after submission. If true, the client missed the reply, and a repeat counts as a retry.
-    func submit(_ mail: ControlledMail, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer
+    func submit(_ mail: MailWithControlHeaders, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer
 }
 
-package struct ControlledMail: Sendable {
+package struct MailWithControlHeaders: Sendable {
     /// Not dot-stuffed. A large message is mapped from a file.
     package var content: RequestBody
     /// An upper bound on the header's size, in bytes.
@@ -28,15 +28,15 @@ package struct ControlledMail: Sendable {
     package var trace: ReceivedField
     package var maximumSize: Int
     /// The lower-case name of the field with the client's idempotency key; empty for none.
-    package var keyField: String
+    package var idempotencyHeaderName: String
 
     package init(
         _ content: RequestBody, headerSize: Int, _ envelope: Envelope, by user: User?, client: String,
         trace: ReceivedField,
-        maximumSize: Int, keyField: String
+        maximumSize: Int, idempotencyHeaderName: String
     ) {
         (self.content, self.envelope, self.user) = (content, envelope, user)
         (self.headerSize, self.trace) = (headerSize, trace)
-        (self.client, self.maximumSize, self.keyField) = (client, maximumSize, keyField)
+        (self.client, self.maximumSize, self.idempotencyHeaderName) = (client, maximumSize, idempotencyHeaderName)
     }
 }

@@ -45,7 +45,7 @@ extension Credential {
     package var expiry: WallTime? { terms?.expires.map { WallTime(milliseconds: $0) } }
 
     /// One copy of the credential per secret, each with that secret's expiry. The current secret comes first.
-    package var versions: [Self] {
+    package var copiesPerSecret: [Self] {
         [self]
             + (terms?.oldSecrets ?? []).map { secret in
                 var old = self

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// The users who recently sent mail with a From outside their domains, for `status`.
 struct ForeignAuthors {
-    private static let reportedFor = Duration.hours(1)
+    private static let reportingPeriod = Duration.hours(1)
     /// `status` lists at most this many users; the log names all of them.
     private static let maximumUsers = 20
 
@@ -16,7 +16,7 @@ struct ForeignAuthors {
     }
 
     func problems(at now: Instant) -> [Problem] {
-        latest.filter { now - $0.at < Self.reportedFor }.map { user, author, _ in
+        latest.filter { now - $0.at < Self.reportingPeriod }.map { user, author, _ in
             Problem(
                 .foreignFrom, severity: .warning, subject: user,
                 summary: "user \(user) sent mail with From \(author), outside the domains of its senders",

@@ -60,7 +60,7 @@ extension Configuration.Rewrite {
     }
 
     /// A predicate that says whether the rule removes or replaces a field, given the field's lower-case name and its value.
-    private var removal: (String, ArraySlice<UInt8>) -> Bool {
+    private var shouldRemoveField: (String, ArraySlice<UInt8>) -> Bool {
         let names = Set((removed + replaced.map(\.name)).map { $0.lowercased() })
         let patterns = removed.filter { $0.utf8.contains(where: "*:".utf8.contains) }.map(Glob.init)
         return { name, value in
@@ -76,7 +76,7 @@ extension Configuration.Rewrite {
         guard !wanted.isEmpty else { return }
         fields.removeAll { field in
             let name = field.prefix { $0 != 0x3a }
-            return removal(String(decoding: name, as: UTF8.self), field.dropFirst(name.count + 1))
+            return shouldRemoveField(String(decoding: name, as: UTF8.self), field.dropFirst(name.count + 1))
         }
         for field in replaced + added where wanted.contains(Array(field.name.lowercased().utf8)) {
             fields.append(Array("\(field.name.lowercased()):\(field.value)".utf8))
@@ -90,7 +90,7 @@ extension Configuration.Rewrite {
     func apply(to content: inout [UInt8], hops: Int) -> Int {
         let before = content.count
         let hasHeader = !HeaderSection(ofStuffed: content, limit: 1024).bytes.isEmpty
-        let isRemoved = removal
+        let isRemoved = shouldRemoveField
         var hiddenHops = hops
         if hasHeader {
             HeaderSection.remove(fromStuffed: &content) { name, value in

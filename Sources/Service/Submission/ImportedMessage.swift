@@ -19,7 +19,7 @@ package struct ImportedMessage: Sendable {
     /// Marks a held message as possibly delivered.
     package var isUncertain = false
     package var options = EnvelopeOptions()
-    /// The list, tags and other stored fields, as `StoredField.exported` returns them.
+    /// The list, tags and other stored fields, as `StoredField.encodeForExport` returns them.
     package var fields: [String] = []
     /// The text that is recorded as the client's address.
     package var client = "import"
@@ -47,12 +47,13 @@ package enum ImportOutcome: Sendable {
 extension Pipeline {
     /// Queues the message unchanged: it was signed and given its header fields when it was first accepted.
     package func submit(_ imported: ImportedMessage) async -> ImportOutcome {
-        if let refusal = node.admission() { return .refused(refusal) }
+        if let refusal = node.admissionRefusal() { return .refused(refusal) }
         var envelope = Envelope(
             reversePath: imported.sender.isEmpty ? nil : Address(parsed: Array(imported.sender.utf8)),
             recipients: imported.recipients.map { Address(parsed: Array($0.utf8)) }, body: .eightBit)
         envelope.options = imported.options
-        let collector = ContentCollector(maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields)
+        let collector = ContentCollector(
+            maximumSize: settings.maximumMessageSize.bytes, headerFields: collectedFieldNames)
         let message = ArrivingMessage(.imported, collector, envelope, in: self)
         defer { message.release() }
         await message.receive(imported.content)
@@ -66,7 +67,7 @@ extension Pipeline {
         envelope.smtputf8 = message.summary.hasInternationalizedField
         let id = imported.newID ?? node.allotMessageID()
         var summary = message.summary
-        summary.headerFields += StoredField.imported(imported.fields).filter {
+        summary.headerFields += StoredField.decodeFromExport(imported.fields).filter {
             node.recordsEvents || StoredField.events.values(in: [$0]).isEmpty
         }
         let incoming = IncomingMessage(

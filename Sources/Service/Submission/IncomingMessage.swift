@@ -13,7 +13,7 @@ package struct IncomingMessage {
 
     private let origin: Origin
     private let submission: Submission
-    @Rare private var digest: MessageDigest?
+    @BoxedOptional private var digest: MessageDigest?
     private let quota: Quota?
 
     /// - Parameters:
@@ -29,14 +29,14 @@ package struct IncomingMessage {
         hold: Submission.Hold? = nil, requestPart: RequestPart? = nil, origin: Origin = .client
     ) {
         submission = Submission(
-            id: id, envelope: envelope, prefix: prefix, content: content, size: summary.size,
+            id: id, envelope: envelope, addedHeaders: prefix, content: content, size: summary.size,
             hasEightBit: summary.hasEightBit,
             messageIDField: summary.messageID, headerFields: summary.headerFields, fingerprint: fingerprint,
-            clientAddress: client, helo: helo, user: user, tls: tls, author: summary.author,
+            clientAddress: client, helo: helo, user: user, tls: tls, fromAddressHash: summary.authorHash,
             suppressedRecipients: suppressedRecipients, hold: hold, requestPart: requestPart)
         self.quota = quota
         self.origin = origin
-        _digest = Rare(wrappedValue: digest)
+        _digest = BoxedOptional(wrappedValue: digest)
     }
 
     /// Returns once the message is committed or rejected.
@@ -71,13 +71,14 @@ package struct IncomingMessage {
 
     private func signed(_ submission: Submission, by signer: Signer, at time: WallTime) async -> Submission {
         guard let digest else { return submission }
-        return submission.replacing(prefix: await signer.signed(submission.prefix, digest, submission.id, at: time))
+        return submission.replacing(
+            prefix: await signer.signed(submission.addedHeaders, digest, submission.id, at: time))
     }
 
     /// Returns the final answer if the message is a retry, which is not counted again, or exceeds the quota.
     private func charge(_ quota: Quota, on node: any NodeGateway) async -> SubmissionAnswer? {
         if let fingerprint = submission.fingerprint,
-            let original = await node.original(
+            let original = await node.originalMessageID(
                 of: fingerprint, submission.envelope, user: submission.user, client: submission.clientAddress)
         {
             return .queued(original)
@@ -91,10 +92,12 @@ extension NodeGateway {
     ///
     /// The lookup is a submission without content. The node answers a retry without reading its content, and rejects any other such
     /// submission.
-    func original(of fingerprint: Fingerprint, _ envelope: Envelope, user: String, client: String) async -> MessageID? {
+    func originalMessageID(of fingerprint: Fingerprint, _ envelope: Envelope, user: String, client: String) async
+        -> MessageID?
+    {
         // Stream 0 never exists, so the node cannot accept this as a new message.
         let submission = Submission(
-            id: allotMessageID(), envelope: envelope, prefix: [], content: .streamed(StreamID(0)), size: 0,
+            id: allotMessageID(), envelope: envelope, addedHeaders: [], content: .streamed(StreamID(0)), size: 0,
             hasEightBit: false, fingerprint: fingerprint, clientAddress: client, user: user)
         guard case .queued(let id) = await submit(submission, from: nil) else { return nil }
         return id
@@ -108,7 +111,7 @@ extension NodeGateway {
 
 extension ContentSummary {
     /// Records the `Message-ID` that a message without one receives, so that searches find it.
-    package mutating func name(by trace: ReceivedField) {
+    package mutating func assignMissingMessageID(by trace: ReceivedField) {
         if !hasMessageID { messageID = trace.messageID(of: MessageID(trace.id)) }
     }
 }

@@ -12,7 +12,7 @@ package import Tracking
 package protocol NodeGateway: AnyObject {
     // Admission. Each method returns the rejection, or nil.
     /// Whether the node can accept mail now.
-    func admission() -> Reply?
+    func admissionRefusal() -> Reply?
     /// May be used on any thread.
     var quarantine: QuarantinedItems { get }
     func suspensionReply(forSender sender: Address?, user: String) -> Reply?
@@ -53,7 +53,7 @@ package protocol NodeGateway: AnyObject {
     // Events and tracking, which need cluster version 2.
     var recordsEvents: Bool { get }
     /// Whether a webhook receives the event `bounced` for this user's mail.
-    func postsBounces(of user: String) -> Bool
+    func hasBounceWebhook(of user: String) -> Bool
     /// The keys for tracking links. Nil until the cluster is finalized; empty while the first key is being created or read.
     var trackingKeys: TrackingKeys? { get }
 

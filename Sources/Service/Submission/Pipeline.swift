@@ -18,9 +18,9 @@ internal import Tracking
 /// This object holds the settings and resources that all messages share.
 // Sendable: its state is confined to `loop`. Methods that other threads may call switch to `loop` first.
 package final class Pipeline: @unchecked Sendable {
-    /// The memory for all arriving messages together, in bytes. Above it, each message may buffer only `minimumContentShare`.
-    private static let contentLimit = 128 << 20
-    private static let minimumContentShare = 8 << 10
+    /// The memory for all arriving messages together, in bytes. Above it, each message may buffer only `minimumBufferPerMessage`.
+    private static let maximumContentInMemory = 128 << 20
+    private static let minimumBufferPerMessage = 8 << 10
 
     package let node: any NodeGateway
     package let loop: Loop
@@ -46,11 +46,11 @@ package final class Pipeline: @unchecked Sendable {
         Array($0.utf8)
     }
     /// The field with the client's idempotency key; empty for none.
-    private(set) var keyField: [UInt8] = []
+    private(set) var idempotencyHeaderName: [UInt8] = []
     /// Fields that are removed from SMTP mail.
     private(set) var removedFields: [[UInt8]] = []
     /// Fields whose values are collected: those that routes match, the idempotency key, options, and the marks of bulk mail.
-    package private(set) var headerFields: [[UInt8]] = []
+    package private(set) var collectedFieldNames: [[UInt8]] = []
     private(set) var bulkFields = BulkFields()
 
     /// Nil until the sending API has started.
@@ -83,12 +83,13 @@ package final class Pipeline: @unchecked Sendable {
         let old = exchange(&tracking, with: configuration.tracking)
         (tracking.opensOf, tracking.clicksOf) = (old.opensOf, old.clicksOf)
         isTrackingConfigured.store(tracking.url != nil, ordering: .relaxed)
-        keyField = Array(settings.idempotencyHeader.lowercased().utf8)
-        let key = keyField.isEmpty ? [] : [keyField]
+        idempotencyHeaderName = Array(settings.idempotencyHeader.lowercased().utf8)
+        let key = idempotencyHeaderName.isEmpty ? [] : [idempotencyHeaderName]
         let routed = Route.headerFields(of: configuration.routes).map { Array($0.utf8) }
-        headerFields = routed + key + Pipeline.optionFields + BulkFields.names
+        collectedFieldNames = routed + key + Pipeline.optionFields + BulkFields.names
         bulkFields = BulkFields(keeping: routed)
-        removedFields = key + (settings.keepBcc ? [Recognition.returnPath] : Recognition.envelopeFields)
+        removedFields =
+            key + (settings.keepBcc ? [MessageFingerprinter.returnPath] : MessageFingerprinter.envelopeFields)
     }
 
     package func applyTracking(of credentials: [any Credential]) {
@@ -114,12 +115,12 @@ package final class Pipeline: @unchecked Sendable {
         tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil
     }
 
-    /// Whether the arriving messages together hold more than `contentLimit` in memory. It can be read from any thread.
-    package var isShortOfMemory: Bool { contentInMemory.load(ordering: .relaxed) > Pipeline.contentLimit }
+    /// Whether the arriving messages together hold more than `maximumContentInMemory` in memory. It can be read from any thread.
+    package var isShortOfMemory: Bool { contentInMemory.load(ordering: .relaxed) > Pipeline.maximumContentInMemory }
 
     /// How much of one message is kept in memory before it moves to the spool.
-    var contentShare: Int {
-        isShortOfMemory ? Pipeline.minimumContentShare : ArrivingMessage.spoolThreshold
+    var bufferLimitPerMessage: Int {
+        isShortOfMemory ? Pipeline.minimumBufferPerMessage : ArrivingMessage.spoolThreshold
     }
 
     /// Rejects envelope senders that are certainly forged, so that no bounce goes to them: senders outside `smtp.senderDomains`,

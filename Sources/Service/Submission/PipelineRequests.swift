@@ -16,8 +16,8 @@ package struct RequestedMailAnswer: Sendable {
     /// The recipients who are suppressed or unsubscribed.
     package var suppressed: [Address] = []
     /// A message from a producer, such as a broadcast, that has passed all checks but is not queued yet.
-    package var produced: Submission?
-    /// The DKIM digest of `produced`; nil unless that message is to be signed.
+    package var preparedSubmission: Submission?
+    /// The DKIM digest of `preparedSubmission`; nil unless that message is to be signed.
     var digest: MessageDigest?
 }
 
@@ -45,13 +45,13 @@ extension Pipeline {
     /// - Returns: The rejection, and how long it takes until the quota has room for all messages.
     package func admit(_ mails: inout [RequestedMail]) async -> (refusal: Reply, delay: Duration?)? {
         let rejection: (Reply, Duration?)?
-        (mails, rejection) = await loop.perform { [mails] in await self.checkAndCount(mails) }
+        (mails, rejection) = await loop.perform { [mails] in await self.checkAndChargeQuota(mails) }
         return rejection
     }
 
     /// Returns once the message is committed or rejected.
     package func submit(_ mail: RequestedMail) async -> RequestedMailAnswer {
-        let first = mail.next() ?? []
+        let first = mail.nextChunk() ?? []
         return await loop.perform { await self.receive(mail, startingWith: first) }
     }
 
@@ -60,7 +60,7 @@ extension Pipeline {
         var answers = await loop.perform {
             var answers: [RequestedMailAnswer] = []
             for mail in mails {
-                answers.append(await self.receive(mail, startingWith: mail.next() ?? []))
+                answers.append(await self.receive(mail, startingWith: mail.nextChunk() ?? []))
                 if case .refused(let reply) = answers.last?.answer, reply.isTransient { break }
             }
             return answers
@@ -70,11 +70,11 @@ extension Pipeline {
         await withTaskGroup(of: (Int, Submission?).self) { group in
             for (index, answer) in answers.enumerated() {
                 if index >= 2 * processorCount, let (done, signed) = await group.next() {
-                    answers[done].produced = signed
+                    answers[done].preparedSubmission = signed
                 }
                 group.addTask { (index, await self.loop.perform { await self.signed(answer) }) }
             }
-            for await (done, signed) in group { answers[done].produced = signed }
+            for await (done, signed) in group { answers[done].preparedSubmission = signed }
         }
         return answers
     }
@@ -96,7 +96,7 @@ extension Pipeline {
     }
 
     /// Whether mail from this author gets a DKIM signature.
-    package func signs(_ author: String) async -> Bool {
+    package func hasSigningKey(_ author: String) async -> Bool {
         await loop.perform { !self.signer.keys.keys(for: author).isEmpty }
     }
 
@@ -116,19 +116,19 @@ extension Pipeline {
     // MARK: On the loop
 
     private func signed(_ answer: RequestedMailAnswer) async -> Submission? {
-        guard let mail = answer.produced, let digest = answer.digest else { return answer.produced }
-        return mail.replacing(prefix: await signer.signed(mail.prefix, digest, mail.id, at: Clock.wall()))
+        guard let mail = answer.preparedSubmission, let digest = answer.digest else { return answer.preparedSubmission }
+        return mail.replacing(prefix: await signer.signed(mail.addedHeaders, digest, mail.id, at: Clock.wall()))
     }
 
     private func check(_ mail: RequestedMail) async -> EnvelopeCheck {
-        if mail.original != nil { return EnvelopeCheck() }
+        if mail.originalMessageID != nil { return EnvelopeCheck() }
         let keys = mail.envelope.recipients.prefix(settings.maximumRecipients).flatMap { node.suppressionKeys(of: $0) }
         let stored = keys.isEmpty ? StoredSuppressions() : await node.lookUpSuppressions(keys)
         var result = EnvelopeCheck(refusal: refusal(of: mail))
         guard result.refusal == nil else { return result }
         for address in mail.envelope.recipients {
             guard let entry = node.suppression(of: address, stored: stored),
-                !(mail.bypassed.contains(entry.cause) && entry.isCaused(by: mail.key.name)),
+                !(mail.bypassedSuppressionCauses.contains(entry.cause) && entry.isCaused(by: mail.key.name)),
                 !(entry.isAutomatic && isReplaced(address))
             else { continue }
             result.suppressed.append((address, entry.refusal(for: mail.key.name)))
@@ -137,7 +137,9 @@ extension Pipeline {
             result.refusal = result.suppressed.first?.reply
         }
         // A producer has checked its recipients' consent already.
-        guard !mail.isProduced, let list = mail.stored.first(where: { $0.field == .list })?.value else { return result }
+        guard !mail.isFromProducer, let list = mail.storedFields.first(where: { $0.field == .list })?.value else {
+            return result
+        }
         let suppressed = Set(result.suppressed.map(\.address))
         for address in mail.envelope.recipients where !suppressed.contains(address) {
             let consent = await node.consent(of: address, toList: list, user: mail.key.name)
@@ -152,7 +154,7 @@ extension Pipeline {
 
     private func refusal(of mail: RequestedMail) -> Reply? {
         if isDraining { return .shuttingDown }
-        if let refusal = node.admission() { return refusal }
+        if let refusal = node.admissionRefusal() { return refusal }
         let (sender, senders) = (mail.envelope.reversePath, PermittedSenders(mail.key.senders))
         if let sender, !senders.contains(sender) {
             return Reply(553, 5, 7, 1, "The key \(mail.key.name) may not send as \(sender.description.printableASCII)")
@@ -172,7 +174,9 @@ extension Pipeline {
             if let refusal = node.suspensionReply(to: recipient) ?? policyReply(for: recipient) { return refusal }
         }
         let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
-        guard let release = mail.envelope.options.release(accepted: now), release > now + longest else { return nil }
+        guard let release = mail.envelope.options.releaseTime(accepted: now), release > now + longest else {
+            return nil
+        }
         // Until a majority of nodes has confirmed this node's clock, an absolute date is not checked against `smtp.maximumHold`.
         if case .until = mail.envelope.options.hold, longest > .zero, Clock.agreedWall() == nil { return nil }
         return Reply(501, 5, 5, 4, "Mail can be scheduled at most \(longest.short) ahead (smtp.maximumHold)")
@@ -182,33 +186,33 @@ extension Pipeline {
     private func markingRetry(_ mail: RequestedMail) async -> RequestedMail {
         guard mail.pendingQuota != nil, let fingerprint = mail.fingerprint else { return mail }
         var mail = mail
-        mail.original = await node.original(
+        mail.originalMessageID = await node.originalMessageID(
             of: fingerprint, mail.envelope, user: mail.key.name, client: mail.client)
-        mail.isCounted = mail.original != nil
+        mail.isQuotaCharged = mail.originalMessageID != nil
         return mail
     }
 
-    private func checkAndCount(_ mails: [RequestedMail]) async -> ([RequestedMail], (Reply, Duration?)?) {
+    private func checkAndChargeQuota(_ mails: [RequestedMail]) async -> ([RequestedMail], (Reply, Duration?)?) {
         var mails = mails
         for index in mails.indices {
             mails[index] = await markingRetry(mails[index])
             if let refusal = await check(mails[index]).refusal { return (mails, (refusal, nil)) }
         }
-        let new = mails.filter { !$0.isCounted }
+        let new = mails.filter { !$0.isQuotaCharged }
         let recipients = new.reduce(0) { $0 + $1.envelope.recipients.count }
         if let quota = new.first?.key.quota {
             let result = await node.charge(quota, messages: new.count, recipients: recipients)
             let delay: Duration? = if case .wait(let time) = result { time } else { nil }
             if let refusal = quota.reply(result, recipients: recipients) { return (mails, (refusal, delay)) }
         }
-        for index in mails.indices { mails[index].isCounted = true }
+        for index in mails.indices { mails[index].isQuotaCharged = true }
         return (mails, nil)
     }
 
     private func receive(_ mail: RequestedMail, startingWith first: [UInt8]) async -> RequestedMailAnswer {
         var mail = await markingRetry(mail)
         let checked = await check(mail)
-        if checked.bypassesList { mail.stored.removeAll { $0.field == .list } }
+        if checked.bypassesList { mail.storedFields.removeAll { $0.field == .list } }
         // Do not bounce unsubscribed recipients yet: each delivery attempt checks the unsubscribes again.
         let bounced = checked.suppressed.filter { $0.reply != Unsubscription.refusal }
         var answer =
@@ -229,17 +233,17 @@ extension Pipeline {
         let rewrite = rewrites.matching(
             user: mail.key.name, sender: envelope.reversePath, client: mail.client, recipients: envelope.recipients)
         let collector = ContentCollector(
-            maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, malformed: .repair)
+            maximumSize: settings.maximumMessageSize.bytes, headerFields: collectedFieldNames, malformed: .repair)
         let message = ArrivingMessage(
             .request, collector, envelope, in: self, rewrite: rewrite,
             removing: mail.removedFields.map { Array($0.utf8) })
-        (message.followsSMTPAuthorRule, message.staysInMemory) = (mail.followsSMTPAuthorRule, mail.isProduced)
+        (message.followsSMTPAuthorRule, message.staysInMemory) = (mail.followsSMTPAuthorRule, mail.isFromProducer)
         defer { message.release() }
         var piece = first
         while !piece.isEmpty {
             await message.receive(piece)
             // A short first piece is the whole message.
-            piece = first.count < ArrivingMessage.maximumFeedSize ? [] : await composer.run(mail.next) ?? []
+            piece = first.count < ArrivingMessage.maximumFeedSize ? [] : await composer.run(mail.nextChunk) ?? []
         }
         message.endChunks()
         do throws(ArrivingMessage.Refusal) {
@@ -278,17 +282,19 @@ extension Pipeline {
             trace = session
         }
         if let rewrittenSender { envelope.reversePath = envelope.reversePath.map(rewrittenSender.completed) }
-        summary.headerFields += mail.stored.filter { $0.field != .events || node.recordsEvents }.map {
-            $0.field.with($0.value)
+        summary.headerFields += mail.storedFields.filter { $0.field != .events || node.recordsEvents }.map {
+            $0.field.encodedField($0.value)
         }
-        if mail.trace == nil, !mail.isProduced, !(mail.key.terms?.bounceMail ?? !node.postsBounces(of: mail.key.name)) {
-            summary.headerFields.append(StoredField.silent.with(""))
+        if mail.trace == nil, !mail.isFromProducer,
+            !(mail.key.terms?.bounceMail ?? !node.hasBounceWebhook(of: mail.key.name))
+        {
+            summary.headerFields.append(StoredField.silent.encodedField(""))
         }
         var prefix: [UInt8] = []
         trace.appendPrefix(for: summary, hidesClient: settings.hideClient, to: &prefix)
-        summary.name(by: trace)
+        summary.assignMissingMessageID(by: trace)
         let answer: SubmissionAnswer
-        if let original = mail.original {
+        if let original = mail.originalMessageID {
             node.abort(content)
             answer = .queued(original)
         } else {
@@ -299,10 +305,11 @@ extension Pipeline {
                 tls: mail.trace?.tls.map { String(decoding: $0.version, as: UTF8.self) } ?? "", user: mail.key.name,
                 suppressedRecipients: suppressed, requestPart: mail.requestPart
             )
-            if mail.isProduced {
+            if mail.isFromProducer {
                 do {
                     return RequestedMailAnswer(
-                        answer: .queued(id), produced: try await incoming.prepared(in: self), digest: message.digest)
+                        answer: .queued(id), preparedSubmission: try await incoming.prepared(in: self),
+                        digest: message.digest)
                 } catch {
                     return RequestedMailAnswer(answer: .refused(error.reply))
                 }

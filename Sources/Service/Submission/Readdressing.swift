@@ -81,12 +81,13 @@ extension Submission {
     fileprivate func replacing(_ envelope: Envelope, archiveStart: Int?, suppressed: [Address: Reply]?) -> Submission {
         var fields = headerFields
         if let archiveStart, archiveStart < envelope.recipients.count {
-            fields.append(StoredField.archive.with(String(archiveStart)))
+            fields.append(StoredField.archive.encodedField(String(archiveStart)))
         }
         return Submission(
-            id: id, envelope: envelope, prefix: prefix, content: content, size: size, hasEightBit: hasEightBit,
+            id: id, envelope: envelope, addedHeaders: addedHeaders, content: content, size: size,
+            hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: fields, fingerprint: fingerprint,
-            clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author,
+            clientAddress: clientAddress, helo: helo, user: user, tls: tls, fromAddressHash: fromAddressHash,
             suppressedRecipients: suppressed, hold: hold, requestPart: requestPart)
     }
 }

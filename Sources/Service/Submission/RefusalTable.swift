@@ -26,7 +26,7 @@ struct RefusalTable {
     static let maximumRows = 500
     static let rowsPerSender = 100
     /// After this many access refusals, `status` reports a problem until `quietTime` passes without another.
-    static let threshold = 5
+    static let problemThreshold = 5
     static let quietTime = Duration.minutes(10)
 
     /// A row of the table. Its random `id` stays the same while its count grows, so storing it again replaces the old value.
@@ -37,7 +37,7 @@ struct RefusalTable {
     private var rowCount = 0
     private var streaks: [String: (count: Int, last: Instant, reply: String, isClient: Bool)] = [:]
     /// The rows and the senders' totals that have not been stored yet.
-    var changed: (rows: [UInt64: RefusedMail], totals: [UInt64: RefusedMail]) = ([:], [:])
+    var unsavedChanges: (rows: [UInt64: RefusedMail], totals: [UInt64: RefusedMail]) = ([:], [:])
 
     mutating func add(_ rejection: Rejection, _ kind: SenderActivity.Refusal, at now: Now) {
         let time = now.wall.rfc3339
@@ -55,9 +55,9 @@ struct RefusalTable {
         }
         guard senders[name] != nil || senders.count < Self.maximumSenders else { return }
         var (total, rows) = senders.removeValue(forKey: name) ?? ((.random(in: 0 ... .max), key), [:])
-        total.mail.count += kind == .detail ? 0 : max(1, rejection.recipients.count)
+        total.mail.count += kind == .recipientAfterRejectedMail ? 0 : max(1, rejection.recipients.count)
         (total.mail.at, total.mail.code) = (time, key.code)
-        changed.totals[total.id] = total.mail
+        unsavedChanges.totals[total.id] = total.mail
         // Remove digits from the key, so that replies that differ only in a size or a waiting time share one row.
         key.reply = String(decoding: reply.utf8.filter { !(0x30...0x39).contains($0) }, as: UTF8.self)
         key.sender = rejection.sender?.truncated(toBytes: Address.Limit.path)
@@ -71,18 +71,18 @@ struct RefusalTable {
             }
             var row = rows[key] ?? (.random(in: 0 ... .max), key)
             (row.mail.count, row.mail.at, row.mail.reply) = (row.mail.count + 1, time, reply)
-            (rows[key], changed.rows[row.id]) = (row, row.mail)
+            (rows[key], unsavedChanges.rows[row.id]) = (row, row.mail)
         }
         senders[name] = (total, rows)
     }
 
     func problems(at now: Instant) -> [Problem] {
-        let current = streaks.filter { $0.value.count >= Self.threshold && now - $0.value.last < Self.quietTime }
+        let current = streaks.filter { $0.value.count >= Self.problemThreshold && now - $0.value.last < Self.quietTime }
         return current.sorted { $0.key < $1.key }.prefix(20).map { name, streak in
             Problem(
                 .mailRefused, severity: .warning, subject: name,
                 summary: "mail from \(streak.isClient ? "the client " : "")\(name) is being refused",
-                says: streak.reply,
+                remoteReply: streak.reply,
                 effect: "the mail is not queued, and is lost unless the application sends it again",
                 automaticAction: "reports this until \(Self.quietTime.short) after the last refusal",
                 remedy: "baton find --state refused --user \(name.shellQuoted)")

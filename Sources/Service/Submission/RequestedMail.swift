@@ -9,7 +9,7 @@ package enum ListConsent: Sendable { case given, unsubscribed, complained }
 /// A message that an application submitted over HTTP.
 package struct RequestedMail: Sendable {
     /// How a retry is recognised (`protocol.md`, 'Repeated messages').
-    package enum Identity: Sendable {
+    package enum RetryIdentity: Sendable {
         /// The client's key. The request's digest is compared too, so that a reused key does not match a different message.
         case idempotencyKey([UInt8], digest: [UInt8])
         /// The digest of the request. It matches only if the first response may have been lost.
@@ -23,9 +23,9 @@ package struct RequestedMail: Sendable {
     /// The From and Sender addresses, for rejecting a request before any message is queued. The final header is checked again.
     package var originators: Originators
     package var client: String
-    package var identity: Identity
+    package var identity: RetryIdentity
     /// Facts that are stored with the message but not sent.
-    package var stored: [(field: StoredField, value: String)] = []
+    package var storedFields: [(field: StoredField, value: String)] = []
     /// Nil for a request's only message, unless it is tracked.
     package var requestPart: RequestPart?
     /// The message's id, if it was allocated in advance because the content contains it.
@@ -33,7 +33,7 @@ package struct RequestedMail: Sendable {
     /// The lower-case names of header fields to remove.
     package var removedFields: [String] = []
     /// Suppressions with these causes are ignored, if this key's mail caused them.
-    package var bypassed: Set<Suppression.Cause> = []
+    package var bypassedSuppressionCauses: Set<Suppression.Cause> = []
     /// If a recipient has one of these states, the message is queued without its list, so that unsubscribes do not block it.
     package var bypassedConsent: Set<ListConsent> = []
     /// Rejects the message if all recipients are suppressed. Otherwise it is accepted, and they bounce.
@@ -45,28 +45,28 @@ package struct RequestedMail: Sendable {
     /// The client's socket, which stays open until the response; nil if no client is waiting.
     package var socket: Int32?
     /// Returns the next piece of the message; nil at its end.
-    package var next: @Sendable () -> [UInt8]?
-    /// Whether the key's quota was already charged, either for the whole request or for the `original` of this retry.
-    var isCounted = false
+    package var nextChunk: @Sendable () -> [UInt8]?
+    /// Whether the key's quota was already charged, either for the whole request or for the `originalMessageID` of this retry.
+    var isQuotaCharged = false
     /// The accepted message of which this is a retry. Looked up only for keys with a quota.
-    var original: MessageID?
+    var originalMessageID: MessageID?
 
     package init(
-        _ envelope: Envelope, key: SendingKey, originators: Originators, client: String, identity: Identity,
-        next: @escaping @Sendable () -> [UInt8]?
+        _ envelope: Envelope, key: SendingKey, originators: Originators, client: String, identity: RetryIdentity,
+        nextChunk: @escaping @Sendable () -> [UInt8]?
     ) {
         self.envelope = envelope
         self.key = key
         self.originators = originators
         self.client = client
         self.identity = identity
-        self.next = next
+        self.nextChunk = nextChunk
     }
 
     /// The quota that the message still has to be counted against; nil if there is none, or it is already counted.
-    var pendingQuota: Quota? { isCounted ? nil : key.quota }
+    var pendingQuota: Quota? { isQuotaCharged ? nil : key.quota }
 
-    var isProduced: Bool { if case .produced = identity { true } else { false } }
+    var isFromProducer: Bool { if case .produced = identity { true } else { false } }
 
     var fingerprint: Fingerprint? {
         switch identity {

@@ -10,10 +10,10 @@ package final class SenderActivity: Sendable {
         case access
         case other
         /// A pipelined RCPT after a rejected MAIL. It records the recipient, but does not count as another refusal.
-        case detail
+        case recipientAfterRejectedMail
     }
 
-    package struct Use: Sendable {
+    package struct SecretUse: Sendable {
         package var time: WallTime
         package var client: String
         var name: String
@@ -24,9 +24,9 @@ package final class SenderActivity: Sendable {
 
     private struct State {
         /// The last use of each secret, keyed by `StoredSecret.hash`.
-        var uses: [String: Use] = [:]
+        var uses: [String: SecretUse] = [:]
         /// The last uses of secrets that expire within a day.
-        var expiring: [String: Use] = [:]
+        var expiringSecretUses: [String: SecretUse] = [:]
         /// The known clients, each as `ADDRESS USER`. The user is empty for a client that relayed without a login.
         var knownClients: Set<String> = []
         var seenClients: Set<String> = []
@@ -43,7 +43,7 @@ package final class SenderActivity: Sendable {
 
     package func recordUse(of hash: String, by name: String, expiry: WallTime?, from client: String, at time: WallTime)
     {
-        state.withLock { $0.uses[hash] = Use(time: time, client: client, name: name, expiry: expiry) }
+        state.withLock { $0.uses[hash] = SecretUse(time: time, client: client, name: name, expiry: expiry) }
     }
 
     /// Remembers a client that has relayed mail or logged in. Its later refusals are then recorded, unlike an unknown client's.
@@ -63,14 +63,16 @@ package final class SenderActivity: Sendable {
     }
 
     package func takeRefusals() -> (rows: [UInt64: RefusedMail], totals: [UInt64: RefusedMail]) {
-        state.withLock { exchange(&$0.refusals.changed, with: ([:], [:])) }
+        state.withLock { exchange(&$0.refusals.unsavedChanges, with: ([:], [:])) }
     }
 
-    package func takeUses(at now: WallTime) -> [String: Use] {
+    package func takeUses(at now: WallTime) -> [String: SecretUse] {
         state.withLock { state in
-            state.expiring = state.expiring.filter { now - $0.value.time < .hours(1) && now < $0.value.expiry ?? now }
+            state.expiringSecretUses = state.expiringSecretUses.filter {
+                now - $0.value.time < .hours(1) && now < $0.value.expiry ?? now
+            }
             for (hash, use) in state.uses {
-                state.expiring[hash] = use.expiry.flatMap { $0 - now < .days(1) ? use : nil }
+                state.expiringSecretUses[hash] = use.expiry.flatMap { $0 - now < .days(1) ? use : nil }
             }
             return exchange(&state.uses, with: [:])
         }
@@ -85,7 +87,9 @@ package final class SenderActivity: Sendable {
     }
 
     func problems(at now: Now) -> [Problem] {
-        let (refused, expiring) = state.withLock { ($0.refusals.problems(at: now.instant), $0.expiring.values) }
+        let (refused, expiring) = state.withLock {
+            ($0.refusals.problems(at: now.instant), $0.expiringSecretUses.values)
+        }
         return refused
             + expiring.sorted { $0.name < $1.name }.prefix(20).map { use in
                 Problem(

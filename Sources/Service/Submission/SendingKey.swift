@@ -87,7 +87,7 @@ package final class SendingKeys: Sendable {
         var new = Table()
         for key in keys {
             new.byName[key.name] = key
-            for version in key.versions {
+            for version in key.copiesPerSecret {
                 new.byHash[version.hash] = version
                 if let id = version.accessKeyID { new.byID[id] = version }
             }

@@ -21,7 +21,7 @@ struct SpooledContent: Sendable {
 
     /// The message without dot-stuffing. If it has extents in the spool, the result goes to a temporary file, and the call blocks.
     func unstuffed(from spool: ContentSpool, in directory: String) throws(FileError) -> RequestBody {
-        let buffer = BodyBuffer(in: extents.isEmpty ? nil : directory, memory: 0)
+        let buffer = BodyBuffer(in: extents.isEmpty ? nil : directory, memoryLimit: 0)
         var unstuffer = DotUnstuffer()
         for number in 0...extents.count {
             var plain: [UInt8] = []

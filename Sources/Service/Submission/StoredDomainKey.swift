@@ -46,7 +46,7 @@ package struct ManagedKey: Sendable {
     package let stored: StoredDomainKey
     package var key: DomainKey
     package var state = State.pending
-    package var activated: String?
+    package var activatedAt: String?
 
     /// Parses the stored key, which takes about a millisecond. Nil if OpenSSL rejects the key.
     package init?(_ stored: StoredDomainKey) {
@@ -57,7 +57,9 @@ package struct ManagedKey: Sendable {
     }
 
     /// Sorts the keys by domain, newest first. The newest activated key of a domain signs, and retires all older ones.
-    package static func ranked(_ keys: [ManagedKey], by activations: [StoredDomainKey.Activation]) -> [ManagedKey] {
+    package static func assigningStates(_ keys: [ManagedKey], by activations: [StoredDomainKey.Activation])
+        -> [ManagedKey]
+    {
         let activations = Dictionary(activations.map { ($0.recordName, $0) }) { first, _ in first }
         var signed: Set<String> = []
         let sorted = keys.sorted {
@@ -66,10 +68,10 @@ package struct ManagedKey: Sendable {
         }
         return sorted.map { key in
             var key = key
-            key.activated = activations[key.stored.recordName].flatMap {
+            key.activatedAt = activations[key.stored.recordName].flatMap {
                 $0.created == key.stored.created ? $0.at : nil
             }
-            key.state = signed.contains(key.stored.domain) ? .retired : key.activated == nil ? .pending : .signing
+            key.state = signed.contains(key.stored.domain) ? .retired : key.activatedAt == nil ? .pending : .signing
             if key.state == .signing { signed.insert(key.stored.domain) }
             return key
         }

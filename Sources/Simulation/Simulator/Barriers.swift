@@ -32,7 +32,7 @@ extension Simulation {
     package func setBarrier(_ barrier: Barrier?, from node: Int, to upstream: String) {
         guard let index = upstreams.firstIndex(where: { $0.name == upstream }) else { return }
         upstreams[index].barriers[node] = barrier
-        say("between \(machines[node].name) and \(upstream): \(barrier.map { "\($0)" } ?? "no barrier")")
+        logTrace("between \(machines[node].name) and \(upstream): \(barrier.map { "\($0)" } ?? "no barrier")")
     }
 
     /// Schedules random barriers. A separate generator keeps the seed's other faults independent of them.
@@ -68,23 +68,30 @@ extension Simulation {
     /// How, and after how long, a barrier makes a new connection fail; nil if it lets the connection through.
     func barrierFailure(_ link: Link) -> (after: Duration, failure: UpstreamFailure)? {
         switch barrier(link) {
-        case .refused: (wire(), UpstreamFailure(stage: .connect, text: "no route to host"))
+        case .refused: (randomUpstreamLatency(), UpstreamFailure(stage: .connect, text: "no route to host"))
         case .blackHole:
             (upstreams[link.upstream].settings.timeouts.connect, UpstreamFailure(stage: .connect, text: "timed out"))
-        case .badCertificate: (wire(), UpstreamFailure(stage: .startTLS, text: "unknown certificate authority"))
+        case .badCertificate:
+            (randomUpstreamLatency(), UpstreamFailure(stage: .startTLS, text: "unknown certificate authority"))
         case .badCredentials:
-            (wire(), UpstreamFailure(stage: .login, text: "the password file is empty", isAboutAccess: true))
+            (
+                randomUpstreamLatency(),
+                UpstreamFailure(stage: .login, text: "the password file is empty", isLoginNegotiationFailure: true)
+            )
         case .blockedAtGreeting:
-            (wire(), UpstreamFailure(stage: .greeting, reply: Reply(554, 5, 7, 1, "your address is blocked"), text: ""))
+            (
+                randomUpstreamLatency(),
+                UpstreamFailure(stage: .greeting, reply: Reply(554, 5, 7, 1, "your address is blocked"), text: "")
+            )
         case .blockedAtRecipient, .blocklisted, nil: nil
         }
     }
 
     /// Drops a packet that an established connection sends into a `blackHole` barrier. The connection stays silent afterwards.
-    func swallow(_ link: Link) {
-        guard link.server.phase != .over else { return }
-        link.server.phase = .over
-        later(upstreams[link.upstream].settings.timeouts.connect, link) { [unowned self] in
+    func dropPacket(_ link: Link) {
+        guard link.server.phase != .closed else { return }
+        link.server.phase = .closed
+        scheduleAfter(upstreams[link.upstream].settings.timeouts.connect, link) { [unowned self] in
             upstreams[link.upstream].unreachableFrom.insert(link.machine.index)
             if link.isReady { feed(link.machine, .connectionSilent(link.id)) }
         }
@@ -102,7 +109,7 @@ extension Simulation {
                 $0 == .blockedAtRecipient ? .refused : $0
             }
         }
-        var left = deliverable
+        var left = deliverableMessages
         var progressAt = scheduler.now
         while violation == nil, let first = left.first {
             if scheduler.now - progressAt > deliveryTimeout {
@@ -112,27 +119,28 @@ extension Simulation {
             }
             run(for: .seconds(1))
             let before = left
-            left = deliverable
+            left = deliverableMessages
             if left != before { progressAt = scheduler.now }
         }
         for index in upstreams.indices { upstreams[index].barriers = [:] }
-        say("the barriers are removed")
+        logTrace("the barriers are removed")
     }
 
     /// The unfinished messages for which some node can reach an upstream that accepts them.
-    private var deliverable: [MessageID] {
+    private var deliverableMessages: [MessageID] {
         // Exclude nodes with a barrier to a direct (MX) upstream. A few unreachable domains do not mark that upstream down, so such
         // a node may never try the route's other upstreams.
         let nodes = machines.indices.filter { node in
             !upstreams.contains { $0.settings.kind == .mx && $0.barriers[node] != nil }
         }
-        return oracle.order.filter { id in
-            guard let message = oracle.messages[id], message.isPromised, message.isPending, !message.isDamaged else {
+        return oracle.messageIDsInOrder.filter { id in
+            guard let message = oracle.messages[id], message.isDeliveryOwed, message.isPending, !message.isDamaged
+            else {
                 return false
             }
             // For the null sender, consider only the first upstream, because some plans route such mail to no other.
             return upstreams.prefix(message.reversePath == nil ? 1 : upstreams.count).contains { upstream in
-                !upstream.everLacked(message) && nodes.contains { upstream.barriers[$0] == nil }
+                !upstream.everLackedRequiredCapability(message) && nodes.contains { upstream.barriers[$0] == nil }
                     && message.recipients.contains {
                         $0.final == nil && !$0.isHeld && !$0.resentFrom.contains(upstream.name)
                     }
@@ -146,10 +154,10 @@ extension Simulation {
         guard strandedJournals.remove(JournalEpoch(journal, epoch)) != nil,
             machine.node?.status(at: machine.now(scheduler.now)).state == .serving
         else { return }
-        totals.transfers += 1
+        totals.strandedJournalTransfers += 1
         // After a pause, the node may not have seen yet that a connection has ended.
         guard machine.inbox.isEmpty else { return }
-        for key in oracle.open where key.journal == journal && oracle.attempts[key]?.epoch == epoch {
+        for key in oracle.openAttempts where key.journal == journal && oracle.attempts[key]?.epoch == epoch {
             let isOnBrokenConnection = links.values.contains { link in
                 link.machine === machine && upstreams[link.upstream].unreachableFrom.contains(machine.index)
                     && link.transactions.values.contains {

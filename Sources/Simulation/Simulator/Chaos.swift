@@ -7,32 +7,42 @@ import SMTP
 extension Simulation {
     func scheduleFaults() {
         // Report free disk space rarely, because a run can last for days.
-        repeatedly(every: min(.minutes(10), plan.duration / 2 + .seconds(5))) { simulation in
+        scheduleRepeating(every: min(.minutes(10), plan.duration / 2 + .seconds(5))) { simulation in
             for machine in simulation.live where !simulation.isInDelayedSync(machine) {
                 simulation.reportDiskSpace(machine)
             }
         }
         if plan.faults.contains(.kill) || plan.faults.contains(.powerLoss) {
-            occasionally(plan.crashEvery) { $0.withRandomMachine { $0.crashSomehow($1) } }
+            scheduleAtRandomIntervals(plan.crashEvery) { $0.withRandomMachine { $0.injectRandomCrash($1) } }
         }
-        if plan.faults.contains(.wallJump) { occasionally(plan.duration / 3) { $0.jump() } }
+        if plan.faults.contains(.wallJump) { scheduleAtRandomIntervals(plan.duration / 3) { $0.jumpRandomWallClock() } }
         if plan.faults.contains(.diskFull) {
-            occasionally(plan.duration / 2) { $0.withRandomMachine { $0.fillDisk($1) } }
+            scheduleAtRandomIntervals(plan.duration / 2) { $0.withRandomMachine { $0.fillDisk($1) } }
         }
-        if plan.faults.contains(.drain) { occasionally(plan.duration / 2) { $0.withRandomMachine { $0.drain($1) } } }
+        if plan.faults.contains(.drain) {
+            scheduleAtRandomIntervals(plan.duration / 2) { $0.withRandomMachine { $0.drain($1) } }
+        }
         if plan.faults.contains(.command) {
-            occasionally(max(.seconds(1), plan.duration / (2 * plan.messages + 1))) { $0.commandSomething() }
+            scheduleAtRandomIntervals(max(.seconds(1), plan.duration / (2 * plan.messages + 1))) {
+                $0.issueRandomCommand()
+            }
         }
-        if plan.faults.contains(.toggleUpstream) { occasionally(plan.duration / 4) { $0.toggleUpstream() } }
-        if plan.faults.contains(.reconfigure) { occasionally(plan.duration / 2) { $0.reconfigure() } }
+        if plan.faults.contains(.toggleUpstream) {
+            scheduleAtRandomIntervals(plan.duration / 4) { $0.toggleUpstream() }
+        }
+        if plan.faults.contains(.reconfigure) { scheduleAtRandomIntervals(plan.duration / 2) { $0.reconfigure() } }
         if plan.nodes > 1 { scheduleClusterFaults() }
         if plan.faults.contains(.revertedDisk) { scheduleReverts() }
-        if plan.faults.contains(.longAbsence) { occasionally(plan.duration / 2) { $0.keepSomeoneAway() } }
+        if plan.faults.contains(.longAbsence) {
+            scheduleAtRandomIntervals(plan.duration / 2) { $0.injectLongAbsence() }
+        }
         if plan.faults.contains(.egress) { scheduleBarriers() }
-        if plan.faults.contains(.diskStall) { occasionally(plan.duration / 4) { $0.delaySomeDisks() } }
+        if plan.faults.contains(.diskStall) { scheduleAtRandomIntervals(plan.duration / 4) { $0.delaySomeDisks() } }
         let possible = SimulatedUpstream.possibleFaults + [.reducedCapabilities]
         if !plan.faults.isDisjoint(with: possible) {
-            for index in upstreams.indices { occasionally(plan.faultProfileEvery) { $0.changeFaultProfile(index) } }
+            for index in upstreams.indices {
+                scheduleAtRandomIntervals(plan.faultProfileEvery) { $0.changeFaultProfile(index) }
+            }
         }
     }
 
@@ -41,19 +51,19 @@ extension Simulation {
         if !candidates.isEmpty { body(self, random.pick(candidates)) }
     }
 
-    private func repeatedly(every interval: Duration, _ body: @escaping (Simulation) -> Void) {
+    private func scheduleRepeating(every interval: Duration, _ body: @escaping (Simulation) -> Void) {
         scheduler.after(interval) { [unowned self] in
             body(self)
-            repeatedly(every: interval, body)
+            scheduleRepeating(every: interval, body)
         }
     }
 
     /// Calls `body` at random intervals of about `mean`, until the faults are healed.
-    func occasionally(_ mean: Duration, _ body: @escaping (Simulation) -> Void) {
+    func scheduleAtRandomIntervals(_ mean: Duration, _ body: @escaping (Simulation) -> Void) {
         scheduler.after(random.duration(mean / 10...(mean * 2))) { [unowned self] in
             guard !isHealed else { return }
-            if !awaitsWitness { body(self) }
-            occasionally(mean, body)
+            if !isAwaitingRevertDetection { body(self) }
+            scheduleAtRandomIntervals(mean, body)
         }
     }
 
@@ -69,9 +79,9 @@ extension Simulation {
         if plan.faults.contains(.reducedCapabilities) {
             if random.chance(0.5) {
                 count(.reducedCapabilities)
-                upstreams[index].reduce(&random)
+                upstreams[index].reduceCapabilities(&random)
             } else {
-                upstreams[index].offer(upstreams[index].whole)
+                upstreams[index].offer(upstreams[index].fullCapabilities)
             }
         }
         if faultProfile.faults[.failTLS] != nil { upstreams[index].capabilities.startTLS = true }
@@ -79,42 +89,42 @@ extension Simulation {
 
     func setFaultProfile(_ index: Int, _ faultProfile: SimulatedUpstream.FaultProfile) {
         upstreams[index].faultProfile = faultProfile
-        say("\(upstreams[index].name): " + (faultProfile.faults.isEmpty ? "well" : faultProfile.words))
+        logTrace("\(upstreams[index].name): " + (faultProfile.faults.isEmpty ? "well" : faultProfile.summary))
     }
 
-    private func jump() {
+    private func jumpRandomWallClock() {
         let sizes: [ClosedRange<Duration>] = [
             .seconds(1)...(.seconds(60)), .minutes(1)...(.hours(3)), .days(1)...(.days(40)), .days(365)...(.days(3650)),
         ]
         let size = random.duration(random.pick(sizes))
-        jumpWall(of: random.pick(machines), by: random.chance(0.5) ? size : .zero - size)
+        jumpWallClock(of: random.pick(machines), by: random.chance(0.5) ? size : .zero - size)
     }
 
-    func jumpWall(of machine: Machine, by step: Duration) {
+    func jumpWallClock(of machine: Machine, by step: Duration) {
         count(.wallJump)
-        say("the wall clock of \(machine.name) jumps by \(step)")
+        logTrace("the wall clock of \(machine.name) jumps by \(step)")
         machine.wallOffset += step
-        hasStepped = true
-        machine.hasStepped = true
-        if abs(step.inSeconds) > 60 { machine.lastStep = scheduler.now }
+        hasAnyClockStepped = true
+        machine.hasClockStepped = true
+        if abs(step.inSeconds) > 60 { machine.lastClockStep = scheduler.now }
     }
 
     private func fillDisk(_ machine: Machine) {
         count(.diskFull)
         machine.disk.isFull = true
         machine.disk.hasReserve = machines.count == 1 || random.chance(0.5)
-        say("the disk of \(machine.name) is full")
+        logTrace("the disk of \(machine.name) is full")
         reportDiskSpace(machine)
         let disk = machine.disk
-        scheduler.after(random.duration(acrossOrdersOf: .seconds(1)...plan.longestFull)) { [unowned self] in
-            emptyDisk(machine, disk)
+        scheduler.after(random.duration(acrossOrdersOf: .seconds(1)...plan.maximumDiskFullTime)) { [unowned self] in
+            freeDiskSpace(machine, disk)
         }
     }
 
-    func emptyDisk(_ machine: Machine, _ disk: SimulatedDisk) {
+    func freeDiskSpace(_ machine: Machine, _ disk: SimulatedDisk) {
         guard disk.isFull else { return }
         disk.isFull = false
-        say("the disk of \(machine.name) has space again")
+        logTrace("the disk of \(machine.name) has space again")
         if machine.disk === disk {
             reportDiskSpace(machine)
             scheduleDisk(machine)
@@ -122,17 +132,17 @@ extension Simulation {
     }
 
     func reportDiskSpace(_ machine: Machine) {
-        let process = machine.process
+        let process = machine.processNumber
         machine.whenLive { [unowned self] in
-            guard machine.process == process, machine.isUp else { return }
+            guard machine.processNumber == process, machine.isUp else { return }
             feed(machine, .diskSpace(free: diskFree(machine), total: plan.diskTotal))
         }
     }
 
-    private func commandSomething() {
-        guard !oracle.order.isEmpty else { return }
-        let recent = oracle.order.suffix(6)
-        let id = random.chance(0.8) ? random.pick(Array(recent)) : random.pick(oracle.order)
+    private func issueRandomCommand() {
+        guard !oracle.messageIDsInOrder.isEmpty else { return }
+        let recent = oracle.messageIDsInOrder.suffix(6)
+        let id = random.chance(0.8) ? random.pick(Array(recent)) : random.pick(oracle.messageIDsInOrder)
         let verbs: [Command.Verb] = [.hold, .hold, .release, .release, .retry, .retry, .retry, .cancel, .bounce]
         var command = Command(random.pick(verbs), id, by: "somebody")
         // Every second command targets one recipient by index, unless a salvage may have renumbered the recipients.
@@ -155,9 +165,9 @@ extension Simulation {
 
     private func reconfigure() {
         count(.reconfigure)
-        let retry = random.pick(plan.otherRetries)
+        let retry = random.pick(plan.alternativeRetrySchedules)
         let warning = random.chance(0.5) ? Duration.minutes(Int64(random.number(2...120))) : nil
-        let upstreams = otherUpstreams()
+        let upstreams = randomUpstreamSubset()
         for machine in machines {
             machine.configuration.upstreams = upstreams
             machine.configuration.routes =
@@ -179,7 +189,7 @@ extension Simulation {
     }
 
     /// A random subset of the upstreams with new weights. The first upstream is always kept, because it accepts the null sender.
-    private func otherUpstreams() -> [Upstream] {
+    private func randomUpstreamSubset() -> [Upstream] {
         // A separate generator keeps recorded seeds reproducible.
         var aside = SeededRandom(seed: plan.seed ^ UInt64(bitPattern: scheduler.now.nanoseconds))
         let all = plan.configuration.upstreams
@@ -190,14 +200,14 @@ extension Simulation {
             chosen[index].maximumConnections = aside.number(1...chosen[index].maximumConnections)
         }
         if chosen.allSatisfy({ $0.weight == 0 }) { chosen[0].weight = 1 }
-        say("upstreams from now on: \(chosen.map(\.name).joined(separator: ", "))")
+        logTrace("upstreams from now on: \(chosen.map(\.name).joined(separator: ", "))")
         return chosen
     }
 
     private func reconfigure(_ machine: Machine) {
-        let process = machine.process
+        let process = machine.processNumber
         machine.whenLive { [unowned self] in
-            guard machine.process == process, machine.isUp else { return }
+            guard machine.processNumber == process, machine.isUp else { return }
             feed(machine, .reconfigured(machine.configuration))
         }
     }
@@ -205,18 +215,18 @@ extension Simulation {
     /// Ends all faults, so that everything in the queue can be delivered.
     func heal() {
         isHealed = true
-        say("everything is healed")
+        logTrace("everything is healed")
         completeUpgrade()
         network.heal()
         for index in upstreams.indices {
             setFaultProfile(index, .healthy)
-            upstreams[index].offer(upstreams[index].whole)
+            upstreams[index].offer(upstreams[index].fullCapabilities)
         }
         for machine in machines {
-            machine.slowestSync = .milliseconds(10)
+            machine.maximumSyncTime = .milliseconds(10)
             machine.syncDelay = .zero
             if machine.isPaused { resume(machine) }
-            for disk in [machine.disk, machine.shelved].compactMap({ $0 }) { emptyDisk(machine, disk) }
+            for disk in [machine.disk, machine.formerDisk].compactMap({ $0 }) { freeDiskSpace(machine, disk) }
             // Turn off soft bounces. They retry nonexistent recipients until the message expires, which can take years if the wall
             // clock has stepped back.
             let (upstreams, routes) = (plan.configuration.upstreams, plan.configuration.routes)
@@ -233,7 +243,7 @@ extension Simulation {
 }
 
 extension SimulatedUpstream.FaultProfile {
-    var words: String {
+    var summary: String {
         faults.keys.map { "\($0.rawValue) \(faults[$0] ?? 0)" }.sorted().joined(separator: ", ")
     }
 }

@@ -13,9 +13,9 @@ final class ClientMessage {
     var triesLeft: Int
     var options = EnvelopeOptions()
     /// Whether the client resends the message after its connection broke following the final dot.
-    var repeats = false
+    var resendsAfterDisconnect = false
     /// Whether the message has a Message-ID and a Date, by which nodes recognise a repeat.
-    var isNamed = false
+    var hasMessageIDAndDate = false
     /// Whether the message has an idempotency key, by which nodes always recognise a repeat.
     var hasKey = false
     /// Whether the message may be streamed in pieces, like a large message, even if it is small.
@@ -37,7 +37,7 @@ enum Client {
     /// A submission that waits for a node's reply.
     struct Attempt {
         var id: MessageID
-        var letter: ClientMessage
+        var clientMessage: ClientMessage
     }
 }
 
@@ -45,33 +45,33 @@ enum Client {
 extension Simulation {
     func scheduleClients() {
         for _ in 0..<plan.messages {
-            scheduler.after(random.duration(.zero...plan.duration)) { [unowned self] in submitSomething() }
+            scheduler.after(random.duration(.zero...plan.duration)) { [unowned self] in submitRandomMessage() }
         }
     }
 
-    func submitSomething() {
+    func submitRandomMessage() {
         nextToken += 1
         let token = nextToken
         let sender = random.chance(0.12) ? nil : Array("s\(token)@example.com".utf8)
         var recipients: [[UInt8]] = []
-        for number in 0..<random.number(1...max(1, random.pick([1, 1, plan.mostRecipients]))) {
-            let kind = random.chance(plan.deadRecipients) ? "dead" : random.chance(0.02) ? "späße" : "r"
+        for number in 0..<random.number(1...max(1, random.pick([1, 1, plan.maximumRecipients]))) {
+            let kind = random.chance(plan.deadRecipientFraction) ? "dead" : random.chance(0.02) ? "späße" : "r"
             let suffix = plan.reusesAddresses ? 0 : token
             recipients.append(Array("\(kind)\(number).\(suffix)@d\(number % 3).example.net".utf8))
         }
         let letter = ClientMessage(
-            token: token, sender: sender, recipients: recipients, size: random.number(0...plan.largestContent),
+            token: token, sender: sender, recipients: recipients, size: random.number(0...plan.maximumContentBytes),
             isEightBit: random.chance(0.2), tries: machines.count == 1 ? 1 : 6)
-        letter.repeats = plan.clientsRepeat
-        if plan.hasOptions { letter.options = options(token, recipients.count) }
-        letter.isNamed = random.chance(0.7)
-        letter.hasKey = letter.isNamed && plan.hasKeys
+        letter.resendsAfterDisconnect = plan.clientsResendAfterDisconnect
+        if plan.usesEnvelopeOptions { letter.options = randomEnvelopeOptions(token, recipients.count) }
+        letter.hasMessageIDAndDate = random.chance(0.7)
+        letter.hasKey = letter.hasMessageIDAndDate && plan.usesIdempotencyKeys
         totals.clientMessages += 1
         submit(letter)
     }
 
     /// Random ESMTP parameters for a message; often none.
-    private func options(_ token: Int, _ recipients: Int) -> EnvelopeOptions {
+    private func randomEnvelopeOptions(_ token: Int, _ recipients: Int) -> EnvelopeOptions {
         var random = SeededRandom(seed: plan.seed &* 7919 &+ UInt64(token))
         var options = EnvelopeOptions()
         guard random.chance(0.7) else { return options }
@@ -80,7 +80,7 @@ extension Simulation {
         if random.chance(0.2) { options.priority = Int8(random.number(-9...9)) }
         if random.chance(0.1) { options.tls = .required }
         if random.chance(0.2) {
-            let longest = min(plan.duration, plan.longestSettling / 3)
+            let longest = min(plan.duration, plan.maximumSettlingTime / 3)
             options.hold = .interval(UInt32(random.number(1...max(1, Int(longest.inSeconds)))))
         }
         for index in 0..<recipients where random.chance(0.5) {
@@ -93,14 +93,14 @@ extension Simulation {
     func submit(_ letter: ClientMessage) {
         letter.triesLeft -= 1
         let candidates = machines.filter(\.isLive)
-        guard !candidates.isEmpty else { return refused(letter) }
+        guard !candidates.isEmpty else { return retryAfterRefusal(letter) }
         submit(letter, to: random.pick(candidates))
     }
 
-    private func refused(_ letter: ClientMessage) {
+    private func retryAfterRefusal(_ letter: ClientMessage) {
         totals.refused += 1
         guard letter.triesLeft > 0 else { return }
-        scheduler.after(random.duration(acrossOrdersOf: plan.clientsWait)) { [unowned self] in
+        scheduler.after(random.duration(acrossOrdersOf: plan.clientRetryDelay)) { [unowned self] in
             submit(letter)
         }
     }
@@ -108,7 +108,7 @@ extension Simulation {
     /// Handles a connection that broke before the client got its reply.
     func connectionBroke(_ letter: ClientMessage) {
         totals.unanswered += 1
-        if letter.repeats { refused(letter) }
+        if letter.resendsAfterDisconnect { retryAfterRefusal(letter) }
     }
 
     /// Submits the message to this node. Returns its id, or nil if the node did not admit it.
@@ -117,16 +117,16 @@ extension Simulation {
         totals.submitted += 1
         let now = machine.now(scheduler.now)
         guard machine.isLive else {
-            refused(letter)
+            retryAfterRefusal(letter)
             return nil
         }
-        if let refusal = machine.node?.admission(at: now) {
-            say("client \(letter.token) is refused by \(machine.name): \(refusal)")
+        if let refusal = machine.node?.admissionRefusal(at: now) {
+            logTrace("client \(letter.token) is refused by \(machine.name): \(refusal)")
             if refusal.code < 400 || refusal.code >= 500 { fail("admission says \(refusal)") }
             machine.node?.recordDeferredSubmission(
                 user: "", sender: letter.sender.map { Address(parsed: $0) }, client: "192.0.2.7",
                 reply: refusal.description, at: now)
-            refused(letter)
+            retryAfterRefusal(letter)
             return nil
         }
         guard let id = machine.node?.allotMessageID(at: now) else { return nil }
@@ -142,13 +142,14 @@ extension Simulation {
         var fingerprint: Fingerprint?
         if letter.hasKey {
             fingerprint = Fingerprint(envelope, key: Array("\(letter.token)".utf8), user: "")
-        } else if letter.isNamed {
+        } else if letter.hasMessageIDAndDate {
             fingerprint = Fingerprint(
                 envelope, messageID: Array("<\(letter.token)@example.com>".utf8), size: size, checksum: 0)
         }
         let submission = Submission(
-            id: id, envelope: envelope, prefix: prefix, content: .inline(content), size: size,
-            hasEightBit: letter.isEightBit, headerFields: plan.collectsEvents ? [StoredField.events.with("")] : [],
+            id: id, envelope: envelope, addedHeaders: prefix, content: .inline(content), size: size,
+            hasEightBit: letter.isEightBit,
+            headerFields: plan.collectsEvents ? [StoredField.events.encodedField("")] : [],
             fingerprint: fingerprint, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
         if letter.ids.isEmpty { submittedMessages.append(letter) }
         letter.ids.append(id)
@@ -157,9 +158,9 @@ extension Simulation {
                 id: id, reversePath: letter.sender, recipients: letter.recipients, content: prefix + content,
                 isEightBit: letter.isEightBit, isInternationalized: envelope.smtputf8, options: letter.options,
                 submitted: scheduler.now))
-        oracle.messages[id]?.canBeMarked = machine.spoken.lowerBound >= 4
+        oracle.messages[id]?.canBeMarkedUncertain = machine.advertisedVersions.lowerBound >= 4
         if content.count > Node.inlineLimit || random.chance(0.2) && letter.mayStream {
-            stream(Arriving(submission: submission, content: content, letter: letter, machine: machine))
+            stream(StreamingMessage(submission: submission, content: content, clientMessage: letter, machine: machine))
         } else {
             completeSubmission(submission, letter, machine)
         }
@@ -181,11 +182,11 @@ extension Simulation {
     }
 
     private func completeSubmission(_ submission: Submission, _ letter: ClientMessage, _ machine: Machine) {
-        let ticket = ticket()
-        machine.submissions[ticket] = Client.Attempt(id: submission.id, letter: letter)
+        let ticket = makeTicket()
+        machine.submissions[ticket] = Client.Attempt(id: submission.id, clientMessage: letter)
         feed(machine, .submitted(ticket, submission))
-        guard injects(.vanish, 0.1) else { return }
-        later(random.duration(.zero...(.milliseconds(20))), machine) { [unowned self] in
+        guard rollFault(.vanish, 0.1) else { return }
+        scheduleAfter(random.duration(.zero...(.milliseconds(20))), machine) { [unowned self] in
             guard machine.submissions.removeValue(forKey: ticket) != nil else { return }
             feed(machine, .submitterGone(submission.id))
             connectionBroke(letter)
@@ -195,51 +196,53 @@ extension Simulation {
     // MARK: Large messages
 
     /// A large message that is being streamed to a node.
-    private struct Arriving {
+    private struct StreamingMessage {
         let submission: Submission
         let content: [UInt8]
-        let letter: ClientMessage
+        let clientMessage: ClientMessage
         let machine: Machine
         var stream = StreamID(0)
-        var piece = 0
+        var pieceSize = 0
     }
 
     /// Streams a message in pieces, staying at most two pieces ahead of the disk.
-    private func stream(_ message: Arriving) {
+    private func stream(_ message: StreamingMessage) {
         let machine = message.machine
         guard let stream = machine.node?.beginStream(at: machine.now(scheduler.now)) else {
-            return refused(message.letter)
+            return retryAfterRefusal(message.clientMessage)
         }
         var message = message
         message.stream = stream
-        message.piece = min(Node.inlineLimit, max(100, message.content.count / random.number(1...5)))
-        machine.streamDurable[stream] = 0
-        next(of: message, from: 0)
+        message.pieceSize = min(Node.inlineLimit, max(100, message.content.count / random.number(1...5)))
+        machine.durableBytesByStream[stream] = 0
+        streamNextPiece(of: message, from: 0)
     }
 
-    private func next(of message: Arriving, from start: Int) {
+    private func streamNextPiece(of message: StreamingMessage, from start: Int) {
         let machine = message.machine
-        guard let durable = machine.streamDurable[message.stream] else {
+        guard let durable = machine.durableBytesByStream[message.stream] else {
             // The node reported `streamLost`, so a real session would reply 451.
             oracle.messages[message.submission.id]?.answer = .refused
-            return refused(message.letter)
+            return retryAfterRefusal(message.clientMessage)
         }
-        if start - Int(durable) > 2 * message.piece {
-            return later(.milliseconds(5), machine) { [unowned self] in next(of: message, from: start) }
+        if start - Int(durable) > 2 * message.pieceSize {
+            return scheduleAfter(.milliseconds(5), machine) { [unowned self] in
+                streamNextPiece(of: message, from: start)
+            }
         }
-        if injects(.abortStream, 0.05) {
-            machine.streamDurable[message.stream] = nil
+        if rollFault(.abortStream, 0.05) {
+            machine.durableBytesByStream[message.stream] = nil
             oracle.messages[message.submission.id]?.answer = .refused
             return feed(machine, .streamAborted(message.stream))
         }
         if start >= message.content.count {
-            machine.streamDurable[message.stream] = nil
+            machine.durableBytesByStream[message.stream] = nil
             let whole = message.submission.replacing(content: .streamed(message.stream))
-            return completeSubmission(whole, message.letter, machine)
+            return completeSubmission(whole, message.clientMessage, machine)
         }
-        let end = min(start + message.piece, message.content.count)
+        let end = min(start + message.pieceSize, message.content.count)
         feed(machine, .streamed(message.stream, Array(message.content[start..<end])))
-        later(wire(), machine) { [unowned self] in next(of: message, from: end) }
+        scheduleAfter(randomUpstreamLatency(), machine) { [unowned self] in streamNextPiece(of: message, from: end) }
     }
 
     func submissionAnswered(_ ticket: Ticket, _ answer: SubmissionAnswer, _ machine: Machine) {
@@ -250,10 +253,10 @@ extension Simulation {
         case .queued(let given):
             totals.accepted += 1
             if given != id {
-                guard sent.letter.isNamed, sent.letter.ids.contains(given) else {
+                guard sent.clientMessage.hasMessageIDAndDate, sent.clientMessage.ids.contains(given) else {
                     return fail("\(id) is answered as \(given)")
                 }
-                totals.recognised += 1
+                totals.recognisedResubmissions += 1
                 oracle.messages[id]?.answer = .refused
             }
             oracle.messages[given]?.answer = .queued
@@ -264,7 +267,7 @@ extension Simulation {
         case .refused(let reply):
             if !reply.isTransient { fail("a submission is answered \(reply)") }
             oracle.messages[id]?.answer = .refused
-            refused(sent.letter)
+            retryAfterRefusal(sent.clientMessage)
         }
     }
 
@@ -273,10 +276,13 @@ extension Simulation {
         for letter in submittedMessages where !plan.mayBreakLeases {
             let copies = letter.ids.compactMap { oracle.messages[$0] }
             // Nothing identifies the retry of a message without a fingerprint, after its reply was lost.
-            guard copies.allSatisfy({ $0.canBeMarked && !$0.isDamaged && (letter.isNamed || $0.answer != .unknown) })
+            guard
+                copies.allSatisfy({
+                    $0.canBeMarkedUncertain && !$0.isDamaged && (letter.hasMessageIDAndDate || $0.answer != .unknown)
+                })
             else { continue }
             for index in letter.recipients.indices {
-                let unmarked = copies.map { $0.recipients[index] }.filter { !$0.isMarked }
+                let unmarked = copies.map { $0.recipients[index] }.filter { !$0.isMarkedUncertain }
                 guard unmarked.reduce(0, { $0 + $1.deliveries.count }) > 1 else { continue }
                 fail(
                     "I16: \(text(letter.recipients[index])) got \(letter.ids.map(\.short)) twice, and it is not listed")

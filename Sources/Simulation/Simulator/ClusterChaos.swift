@@ -7,30 +7,33 @@ extension Simulation {
     func scheduleClusterFaults() {
         let every = plan.clusterFaultEvery
         let kinds: [(Fault, (Simulation) -> Void)] = [
-            (.pause, { $0.pauseSomeone() }), (.isolation, { $0.isolate() }), (.oneWayCut, { $0.cutOneWay() }),
-            (.partialCut, { $0.cutSome() }), (.slowNetwork, { $0.change(.slowNetwork) }),
-            (.lossyNetwork, { $0.change(.lossyNetwork) }), (.repeatingNetwork, { $0.change(.repeatingNetwork) }),
-            (.disorder, { $0.change(.disorder) }), (.resetConnections, { $0.resetSome() }),
-            (.slowDisk, { $0.slowDown() }), (.wipedDisk, { $0.wipeSomeone() }), (.formerDisk, { $0.bringBack() }),
-            (.drainByRecord, { $0.drainByRecord() }), (.rollingRestart, { $0.roll() }),
+            (.pause, { $0.pauseRandomMachine() }), (.isolation, { $0.isolateRandomMachine() }),
+            (.oneWayCut, { $0.cutOneWay() }),
+            (.partialCut, { $0.cutRandomLinks() }), (.slowNetwork, { $0.toggleNetworkFault(.slowNetwork) }),
+            (.lossyNetwork, { $0.toggleNetworkFault(.lossyNetwork) }),
+            (.repeatingNetwork, { $0.toggleNetworkFault(.repeatingNetwork) }),
+            (.disorder, { $0.toggleNetworkFault(.disorder) }), (.resetConnections, { $0.resetRandomConnections() }),
+            (.slowDisk, { $0.slowRandomDisk() }), (.wipedDisk, { $0.wipeRandomDisk() }),
+            (.formerDisk, { $0.restoreFormerDisk() }),
+            (.drainByRecord, { $0.drainByRecord() }), (.rollingRestart, { $0.startRollingRestart() }),
             (.wholeOutage, { $0.killAll() }),
             (.forgedDeath, { simulation in simulation.forgeDeath(of: simulation.random.pick(simulation.machines)) }),
         ]
         let on = kinds.filter { plan.faults.contains($0.0) }
         guard !on.isEmpty else { return }
         // Inject one enabled fault at a time. A partition lasts until the network next changes.
-        occasionally(every) { simulation in
+        scheduleAtRandomIntervals(every) { simulation in
             simulation.random.pick(on).1(simulation)
         }
-        occasionally(every * 2) { simulation in
-            simulation.say("the network is mended")
-            simulation.network.repair()
+        scheduleAtRandomIntervals(every * 2) { simulation in
+            simulation.logTrace("the network is mended")
+            simulation.network.removePartitions()
         }
     }
 
     // MARK: Processes
 
-    private func pauseSomeone() {
+    private func pauseRandomMachine() {
         guard let machine = live.isEmpty ? nil : random.pick(live) else { return }
         pause(machine, for: random.duration(acrossOrdersOf: .milliseconds(20)...(.seconds(10))))
     }
@@ -39,41 +42,41 @@ extension Simulation {
     func pause(_ machine: Machine, for time: Duration) {
         guard machine.isLive else { return }
         count(.pause)
-        say("\(machine.name) is stopped for \(time)")
+        logTrace("\(machine.name) is stopped for \(time)")
         machine.pause()
         for other in machines where other !== machine { timeOut(other, machine) }
-        let process = machine.process
-        scheduler.after(time) { [unowned self] in if machine.process == process { resume(machine) } }
+        let process = machine.processNumber
+        scheduler.after(time) { [unowned self] in if machine.processNumber == process { resume(machine) } }
     }
 
     func resume(_ machine: Machine) {
         guard machine.isPaused else { return }
-        say("\(machine.name) goes on")
+        logTrace("\(machine.name) goes on")
         machine.nextTick = nil
         machine.resume()
         feed(machine, .tick)
     }
 
-    private func roll() {
+    private func startRollingRestart() {
         count(.rollingRestart)
         let first = random.number(0...machines.count - 1)
-        rollNext(Array(machines[first...]) + Array(machines[..<first]))
+        continueRollingRestart(Array(machines[first...]) + Array(machines[..<first]))
     }
 
     /// Drains and restarts the machines one at a time, each only after all machines are up again.
-    private func rollNext(_ rest: [Machine]) {
+    private func continueRollingRestart(_ rest: [Machine]) {
         guard let machine = rest.first, !isHealed else { return }
         guard machines.allSatisfy(\.isLive) else {
-            scheduler.after(.milliseconds(500)) { [unowned self] in rollNext(rest) }
+            scheduler.after(.milliseconds(500)) { [unowned self] in continueRollingRestart(rest) }
             return
         }
         drain(machine)
-        scheduler.after(.seconds(1)) { [unowned self] in rollNext(Array(rest.dropFirst())) }
+        scheduler.after(.seconds(1)) { [unowned self] in continueRollingRestart(Array(rest.dropFirst())) }
     }
 
     private func killAll() {
         count(.wholeOutage)
-        say("all at once")
+        logTrace("all at once")
         let kind = random.pick([Fault.kill, .powerLoss])
         for machine in machines { crash(kind, machine) }
     }
@@ -92,76 +95,78 @@ extension Simulation {
 
     // MARK: The network
 
-    private func isolate() {
+    private func isolateRandomMachine() {
         count(.isolation)
-        network.repair()
+        network.removePartitions()
         let alone = random.number(0...machines.count - 1)
-        say("\(machines[alone].name) is cut off")
+        logTrace("\(machines[alone].name) is cut off")
         for other in machines.indices where other != alone {
             network.isCut[alone][other] = true
             network.isCut[other][alone] = true
         }
-        silence()
+        timeOutPartitionedConnections()
     }
 
     private func cutOneWay() {
         count(.oneWayCut)
-        network.repair()
+        network.removePartitions()
         let one = random.number(0...machines.count - 1)
-        say("one-way cuts around \(machines[one].name)")
+        logTrace("one-way cuts around \(machines[one].name)")
         for other in machines.indices where other != one && random.chance(0.7) {
             if random.chance(0.5) { network.isCut[one][other] = true } else { network.isCut[other][one] = true }
         }
-        silence()
+        timeOutPartitionedConnections()
     }
 
-    private func cutSome() {
+    private func cutRandomLinks() {
         count(.partialCut)
-        say("partial cuts")
+        logTrace("partial cuts")
         for a in machines.indices {
             for b in machines.indices where a != b { network.isCut[a][b] = random.chance(0.25) }
         }
-        silence()
+        timeOutPartitionedConnections()
     }
 
     /// Starts the timeouts of the connections across a partition.
-    private func silence() {
+    private func timeOutPartitionedConnections() {
         for a in machines { for b in machines where network.isCut[b.index][a.index] { timeOut(a, b) } }
     }
 
-    private func change(_ fault: Fault) {
+    private func toggleNetworkFault(_ fault: Fault) {
         count(fault)
         let isOn = random.chance(0.7)
         switch fault {
         case .slowNetwork:
-            network.stragglers = isOn ? random.pick([0.02, 0.1]) : 0
-            network.straggler = random.pick([.milliseconds(100), .milliseconds(400), .milliseconds(1500)])
-        case .lossyNetwork: network.loss = isOn ? random.pick([0.01, 0.2]) : 0
-        case .repeatingNetwork: network.copies = isOn ? random.pick([0.02, 0.2]) : 0
+            network.stragglerProbability = isOn ? random.pick([0.02, 0.1]) : 0
+            network.maximumStragglerDelay = random.pick([.milliseconds(100), .milliseconds(400), .milliseconds(1500)])
+        case .lossyNetwork: network.lossProbability = isOn ? random.pick([0.01, 0.2]) : 0
+        case .repeatingNetwork: network.duplicationProbability = isOn ? random.pick([0.02, 0.2]) : 0
         default: network.reordersMessages = isOn
         }
-        say("\(fault.rawValue): \(isOn ? "on" : "off")")
+        logTrace("\(fault.rawValue): \(isOn ? "on" : "off")")
     }
 
-    private func resetSome() {
+    private func resetRandomConnections() {
         count(.resetConnections)
         resetConnections(of: random.pick(machines))
     }
 
-    private func slowDown() {
+    private func slowRandomDisk() {
         let machine = random.pick(machines)
         count(.slowDisk)
-        machine.slowestSync = random.chance(0.5) ? .milliseconds(150) : .milliseconds(10)
-        say("a sync of \(machine.name) takes up to \(machine.slowestSync)")
+        machine.maximumSyncTime = random.chance(0.5) ? .milliseconds(150) : .milliseconds(10)
+        logTrace("a sync of \(machine.name) takes up to \(machine.maximumSyncTime)")
     }
 
     // MARK: Disks
 
     /// Whether this replica may be damaged or lost: every journal must keep an intact majority.
-    func mayBreak(_ replica: ReplicaID) -> Bool { chronicles.values.allSatisfy { mayBreak(replica, $0) } }
+    func mayDamageReplica(_ replica: ReplicaID) -> Bool {
+        journalOracles.values.allSatisfy { mayDamageReplica(replica, $0) }
+    }
 
-    private func mayBreak(_ replica: ReplicaID, _ chronicle: Chronicle) -> Bool {
-        guard chronicle.replicas.contains(replica) || chronicle.ownersSet.contains(replica) else { return true }
+    private func mayDamageReplica(_ replica: ReplicaID, _ chronicle: JournalOracle) -> Bool {
+        guard chronicle.replicas.contains(replica) || chronicle.ownerReplicaSet.contains(replica) else { return true }
         // Every replica has deleted its copy of the retired journal, so it needs no majority.
         if chronicle.isRetired, !chronicle.replicas.contains(where: { disks[$0]?.files[chronicle.id] != nil }) {
             return true
@@ -175,35 +180,35 @@ extension Simulation {
 
     /// Whether a crash may leave a torn write at the end of this copy, which then counts as damaged until it has caught up. Tearing
     /// is safe while all copies exist, because a claim that every replica grants succeeds even if some copies are damaged.
-    func mayTear(_ id: JournalID, of machine: Machine) -> Bool {
-        guard machines.count > 1, let chronicle = chronicles[id] else { return true }
+    func mayLeaveTornWrite(_ id: JournalID, of machine: Machine) -> Bool {
+        guard machines.count > 1, let chronicle = journalOracles[id] else { return true }
         let isComplete = chronicle.replicas.allSatisfy { replica in machines.contains { $0.replica == replica } }
-        return isComplete || mayBreak(machine.replica, chronicle)
+        return isComplete || mayDamageReplica(machine.replica, chronicle)
     }
 
     /// Flips bits in some of the machine's copies, but only of journals that have enough other copies.
-    func flipSomeCopies(_ machine: Machine) {
+    func corruptRandomCopies(_ machine: Machine) {
         for id in machine.disk.files.keys.sorted() where random.chance(0.5) {
-            guard let chronicle = chronicles[id], mayBreak(machine.replica, chronicle),
+            guard let chronicle = journalOracles[id], mayDamageReplica(machine.replica, chronicle),
                 let offset = machine.disk.flipBits(id, &random)
             else { continue }
-            say("bits flip in \(machine.name)'s \(id.short) at \(offset)")
+            logTrace("bits flip in \(machine.name)'s \(id.short) at \(offset)")
         }
     }
 
-    private func wipeSomeone() {
-        let candidates = machines.filter { $0.isUp && mayBreak($0.replica) }
-        guard nextDisk < 50, !candidates.isEmpty else { return }
+    private func wipeRandomDisk() {
+        let candidates = machines.filter { $0.isUp && mayDamageReplica($0.replica) }
+        guard lastDiskNumber < 50, !candidates.isEmpty else { return }
         let machine = random.pick(candidates)
         wipe(machine, keepsFormer: plan.faults.contains(.formerDisk))
-        guard machine.shelved == nil, random.chance(0.5) else { return }
+        guard machine.formerDisk == nil, random.chance(0.5) else { return }
         // The operator runs `baton node forget` for the lost disk, during or after the repair of its copies.
         scheduler.after(random.duration(.milliseconds(500)...(.seconds(20)))) { [unowned self] in
             // Run the command on a node that already knows the new disk. Another node might forget the new disk instead, which
             // would exclude the wiped node permanently.
             let tellers = live.filter { teller in
                 teller !== machine
-                    && teller.borrow { $0.live(at: teller.now(scheduler.now)) }?.contains(machine.replica) == true
+                    && teller.withNode { $0.live(at: teller.now(scheduler.now)) }?.contains(machine.replica) == true
             }
             guard !isHealed, let teller = tellers.first else { return }
             forget(machine.name, at: teller.index)
@@ -213,16 +218,16 @@ extension Simulation {
     /// Restarts the machine with an empty disk. With `keepsFormer`, the old disk is kept and may return later.
     func wipe(_ machine: Machine, keepsFormer: Bool) {
         count(.wipedDisk)
-        say("\(machine.name) gets an empty disk")
-        die(machine, losing: .nothing)
-        if let shelved = machine.shelved { discard(shelved, of: machine) }
+        logTrace("\(machine.name) gets an empty disk")
+        killProcess(machine, losing: .nothing)
+        if let shelved = machine.formerDisk { discard(shelved, of: machine) }
         if plan.configuration.mutations.contains(.lostDiskVotes) {
             // The mutant reuses the disk id, as if a replica were identified by its node alone.
             machine.disk = SimulatedDisk(id: machine.disk.id, number: machine.disk.number)
             disks[machine.replica] = machine.disk
-            return machine.disk.changed.formUnion(chronicles.keys)
+            return machine.disk.changedJournals.formUnion(journalOracles.keys)
         }
-        machine.shelved = keepsFormer ? machine.disk : nil
+        machine.formerDisk = keepsFormer ? machine.disk : nil
         if !keepsFormer { discard(machine.disk, of: machine) }
         machine.disk = newDisk(of: machine.name)
     }
@@ -233,15 +238,15 @@ extension Simulation {
         lostDisks[replica] = disk.number
     }
 
-    private func bringBack() {
-        let candidates = machines.filter { $0.isUp && $0.shelved != nil && mayBreak($0.replica) }
-        guard !candidates.isEmpty else { return wipeSomeone() }
+    private func restoreFormerDisk() {
+        let candidates = machines.filter { $0.isUp && $0.formerDisk != nil && mayDamageReplica($0.replica) }
+        guard !candidates.isEmpty else { return wipeRandomDisk() }
         count(.formerDisk)
         let machine = random.pick(candidates)
-        guard let former = machine.shelved else { return }
-        say("\(machine.name) gets its former disk back")
-        die(machine, losing: .nothing)
-        machine.shelved = machine.disk
+        guard let former = machine.formerDisk else { return }
+        logTrace("\(machine.name) gets its former disk back")
+        killProcess(machine, losing: .nothing)
+        machine.formerDisk = machine.disk
         machine.disk = former
     }
 }

@@ -13,26 +13,27 @@ extension SimulatedDisk {
         do {
             let plan = try CompactionPlan(journal, checkpoint: checkpoint, read: { read(journal, at: $0, count: $1) })
             for frame in file.frames where frame.end <= checkpoint.upperBound {
-                originals[journal, default: [:]][frame.offset] = frame
+                framesBeforeCompaction[journal, default: [:]][frame.offset] = frame
             }
             for gap in plan.gaps {
                 let zeros = [UInt8](repeating: 0, count: gap.range.count - FrameHeader.size)
                 files[journal]?.bytes.replaceSubrange(
                     Int(gap.range.lowerBound)..<Int(gap.range.upperBound), with: gap.frame(of: journal) + zeros)
             }
-            files[journal]?.synced = file.bytes.count
+            files[journal]?.syncedByteCount = file.bytes.count
         } catch {
-            misused("\(journal.short) cannot be compacted: \(error)")
+            recordInvalidRequest("\(journal.short) cannot be compacted: \(error)")
         }
         return .compacted(journal, upTo: checkpoint.upperBound, failure: nil)
     }
 
     /// The position of the frame at this offset. For a gap, returns the positions of the original frames that the gap replaces.
-    func placed(_ header: FrameHeader, at offset: UInt64, of journal: JournalID) -> [Placed] {
+    func frameExtents(_ header: FrameHeader, at offset: UInt64, of journal: JournalID) -> [FrameExtent] {
         let end = offset + UInt64(header.frameLength)
-        guard header.isGap else { return [Placed(offset: offset, end: end, epoch: header.epoch)] }
-        var frames: [Placed] = []
-        while frames.last?.end ?? offset < end, let frame = originals[journal]?[frames.last?.end ?? offset] {
+        guard header.isGap else { return [FrameExtent(offset: offset, end: end, epoch: header.epoch)] }
+        var frames: [FrameExtent] = []
+        while frames.last?.end ?? offset < end, let frame = framesBeforeCompaction[journal]?[frames.last?.end ?? offset]
+        {
             frames.append(frame)
         }
         return frames
@@ -68,7 +69,7 @@ extension Simulation {
     }
 
     /// Converts `writeWithGaps` to a plain write that fills the gaps with zeros, as the simulated disk stores them.
-    func withZeros(_ request: DiskRequest) -> DiskRequest {
+    func fillingGapsWithZeros(_ request: DiskRequest) -> DiskRequest {
         guard case .writeWithGaps(let journal, let offset, let bytes, let mark) = request else { return request }
         let (extents, end) = extents(of: bytes, in: journal, at: offset)
         var filled = [UInt8](repeating: 0, count: Int(end - offset))
@@ -83,25 +84,25 @@ extension Simulation {
     func checkGap(_ header: FrameHeader, at offset: UInt64, of journal: JournalID, _ machine: Machine) {
         totals.gaps += 1
         let end = offset + UInt64(header.frameLength)
-        let frames = chronicles[journal]?.committed.filter { $0.offset >= offset && $0.end <= end } ?? []
+        let frames = journalOracles[journal]?.committed.filter { $0.offset >= offset && $0.end <= end } ?? []
         guard frames.first?.offset == offset, frames.last?.end == end, frames.allSatisfy({ $0.epoch == header.epoch })
         else { return fail("I12: the gap at \(offset) of \(journal.short) does not replace committed frames") }
-        for frame in frames { machine.disk.originals[journal, default: [:]][frame.offset] = frame }
+        for frame in frames { machine.disk.framesBeforeCompaction[journal, default: [:]][frame.offset] = frame }
     }
 
     func checkCompaction(of journal: JournalID, checkpoint: Range<UInt64>, _ machine: Machine) {
         totals.compactions += 1
-        say("      \(machine.name) compacts \(journal.short) up to \(checkpoint.upperBound)")
+        logTrace("      \(machine.name) compacts \(journal.short) up to \(checkpoint.upperBound)")
         if machine.disk.version < 2 {
             fail("I12: \(machine.name) compacts \(journal.short) on a disk that older builds may still use")
         }
-        guard let chronicle = chronicles[journal], !chronicle.isDamaged, chronicle.end < checkpoint.upperBound
+        guard let chronicle = journalOracles[journal], !chronicle.isDamaged, chronicle.end < checkpoint.upperBound
         else { return }
         fail("I12: \(machine.name) compacts \(journal.short) by a checkpoint that is not committed")
     }
 
     /// Checks a newly committed frame against invariant 12. The oracle must already have applied the frames before it.
-    func checkAgainstCheckpoints(_ record: Record, at offset: UInt64, of chronicle: Chronicle) {
+    func checkAgainstCheckpoints(_ record: Record, at offset: UInt64, of chronicle: JournalOracle) {
         if case .checkpoint(let retained) = record {
             chronicle.checkpoint = offset
             checkCheckpoint(retained, of: chronicle.id)
@@ -113,7 +114,7 @@ extension Simulation {
     }
 
     private func checkCheckpoint(_ retained: [MessageID], of journal: JournalID) {
-        for id in oracle.order where !retained.contains(id) {
+        for id in oracle.messageIDsInOrder where !retained.contains(id) {
             guard let message = oracle.messages[id], message.journals.last == journal, !message.isFinished,
                 !message.isDamaged
             else { continue }
@@ -182,13 +183,13 @@ extension Simulation {
     /// A replica has a message's accept frame, receives a gap in place of its outcome frame, and later owns the journal.
     package static func gapInPlaceOfOutcome(_ mutations: Set<Mutation> = []) -> Simulation {
         let simulation = threeFinalizedNodes(mutations)
-        simulation.set("up1", [.refuseConnect: 1])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let ids = (0..<2).compactMap { _ in simulation.send(to: ["r@example.net"]) }
         simulation.run(for: .seconds(1))
-        for id in ids.prefix(1) { simulation.ask(.hold, id) }
+        for id in ids.prefix(1) { simulation.issueCommand(.hold, id) }
         simulation.run(for: .seconds(1))
         simulation.kill(2)
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         simulation.run(for: .minutes(2))
         simulation.compactPromptly()
         simulation.run(for: .seconds(5))

@@ -10,7 +10,7 @@ extension Simulation {
         let name = "a transaction of \(transaction.message) to \(settings.name)"
         let count = transaction.request.recipients.count
         onTransaction?(
-            Begun(
+            StartedTransaction(
                 message: transaction.message, upstream: settings.name, recipients: count, at: scheduler.now,
                 attempt: transaction.attempt))
         if count == 0 || count > settings.maximumRecipients { fail("\(name) with \(count) recipients") }
@@ -30,7 +30,7 @@ extension Simulation {
                 return fail("\(name) for a stranger: \(recipient)")
             }
             if message.recipients[index].isSettled, !message.isDamaged,
-                !isStale(link.machine, transaction.content.journal)
+                !isStaleOwner(link.machine, transaction.content.journal)
             {
                 fail("\(name) for \(recipient), who is finished")
             }
@@ -38,14 +38,14 @@ extension Simulation {
         for other in links.values where other.machine === link.machine {
             for running in other.transactions.values where running.message == transaction.message {
                 let both = running.request.recipients.contains { transaction.request.recipients.contains($0) }
-                if both, !isOrphaned(running, other), !other.interrupted.contains(running.request.id) {
+                if both, !isOrphaned(running, other), !other.abortedTransactions.contains(running.request.id) {
                     fail("\(name) while another is under way for the same recipient")
                 }
             }
         }
         // Check the release time only at the first try. Later tries follow the retry schedule, even if a wall clock has jumped.
-        if transaction.attempt == 1, !message.wasTried { checkTime(message, link.machine) }
-        checkBegins(transaction, link.machine)
+        if transaction.attempt == 1, !message.wasTried { checkNotSentEarly(message, link.machine) }
+        checkNoPrematureResend(transaction, link.machine)
     }
 
     /// Whether `path` is a valid envelope sender for the message. A delivery report is sent from postmaster if the upstream refuses
@@ -56,7 +56,7 @@ extension Simulation {
     }
 
     /// Checks that a scheduled message is not sent early, unless the operator asked for it (RFC 4865 §4.2).
-    private func checkTime(_ message: TrackedMessage, _ machine: Machine) {
+    private func checkNotSentEarly(_ message: TrackedMessage, _ machine: Machine) {
         guard case .interval(let seconds) = message.options.hold, let accepted = message.accepted,
             !message.retryAsked, !message.wasReleased, !message.isDamaged
         else { return }
@@ -65,17 +65,17 @@ extension Simulation {
         // which may have jumped, and waits out the remaining time on its monotonic clock, which may run fast.
         let isDue =
             machine.now(scheduler.now).wall >= accepted + wait * 0.9 || scheduler.now - message.submitted >= wait * 0.9
-        if !isDue, !machine.hasStepped { fail("\(message.id) is sent before its time") }
+        if !isDue, !machine.hasClockStepped { fail("\(message.id) is sent before its time") }
     }
 
     /// Whether the transaction began in an epoch that has ended. Its result then goes to the new owner as a *late outcome*.
     private func isOrphaned(_ transaction: Transaction, _ link: Link) -> Bool {
         let journal = transaction.content.journal
-        return link.machine.node?.owner(of: journal)?.epoch != link.epochs[transaction.request.id]
+        return link.machine.node?.owner(of: journal)?.epoch != link.epochsByTransaction[transaction.request.id]
     }
 
     /// Checks that the node does not resend a message if it has received the former owner's late outcome, or must wait for one.
-    private func checkBegins(_ transaction: Transaction, _ machine: Machine) {
+    private func checkNoPrematureResend(_ transaction: Transaction, _ machine: Machine) {
         let journal = transaction.content.journal
         guard let message = oracle.messages[transaction.message], !message.isDamaged,
             let epoch = machine.node?.owner(of: journal)?.epoch
@@ -83,34 +83,35 @@ extension Simulation {
         for address in transaction.request.recipients.map(\.bytes) {
             let name = "\(message.id) to \(text(address))"
             let number = oracle.recipients(of: message.id, in: journal).firstIndex(of: address) ?? 0
-            let place = LatePlace(journal: journal, message: message.id, recipient: UInt32(number))
+            let place = LateOutcomeKey(journal: journal, message: message.id, recipient: UInt32(number))
             let isResent = message.recipients.contains { $0.address == address && !$0.resentFrom.isEmpty }
-            if let late = machine.lateOutcomes[place], late.epoch < epoch, machine.begun[message.id] != epoch, !isResent
+            if let late = machine.lateOutcomes[place], late.epoch < epoch,
+                machine.lastTransactionEpochs[message.id] != epoch, !isResent
             {
                 fail("I7: \(name) is sent again, and its outcome came too late, but it came")
             }
-            for key in message.attempts where key.journal == journal && oracle.open.contains(key) {
+            for key in message.attempts where key.journal == journal && oracle.openAttempts.contains(key) {
                 guard let attempt = oracle.attempts[key], attempt.pending.contains(address), attempt.epoch < epoch
                 else {
                     continue
                 }
-                checkReleased(key, attempt, epoch, machine, name)
+                checkRetryWaitAfterRelease(key, attempt, epoch, machine, name)
             }
         }
-        machine.begun[message.id] = epoch
+        machine.lastTransactionEpochs[message.id] = epoch
     }
 
     /// Checks that after a journal is released, the new owner waits ten minutes before it retries an attempt that the former owner
     /// left open. The wait applies only while the former owner's process is running.
-    private func checkReleased(
+    private func checkRetryWaitAfterRelease(
         _ key: AttemptKey, _ attempt: MailOracle.Attempt, _ epoch: UInt64, _ machine: Machine, _ name: String
     ) {
         // An operator's `retry` overrides the wait.
         if oracle.messages[key.message]?.retryAsked == true { return }
         let item = JournalEpoch(key.journal, attempt.epoch)
-        guard machine.heardReleases.contains(item), let release = releases[item],
-            chronicles[key.journal]?.owners.keys.contains(where: { $0 > attempt.epoch && $0 < epoch }) == false,
-            machines[release.machine].process == release.process, machines[release.machine].isUp,
+        guard machine.receivedReleases.contains(item), let release = releases[item],
+            journalOracles[key.journal]?.owners.keys.contains(where: { $0 > attempt.epoch && $0 < epoch }) == false,
+            machines[release.machine].processNumber == release.process, machines[release.machine].isUp,
             scheduler.now - release.at < .minutes(9), !plan.faults.contains(.forgedDeath)
         else { return }
         fail("I7: \(name), attempt \(key.number) of a released epoch, is sent again at once")
@@ -164,26 +165,26 @@ extension Simulation {
         }
         let isUncertain = message.attempts.contains { other in
             other != key && oracle.isUncertain(other)
-                && (oracle.open.contains(other) || oracle.unanswered.contains(other))
+                && (oracle.openAttempts.contains(other) || oracle.unanswered.contains(other))
                 && oracle.attempts[other]?.recipients.contains(recipient.address) == true
         }
         if isUncertain, !isListed { fail("I7: \(name) has an attempt of unknown fate and is not listed as uncertain") }
     }
 
     /// Records and checks a message that an upstream has accepted.
-    func received(_ transaction: Transaction, _ dialogue: ServerDialogue, upstream: Int) {
+    func recordDelivery(_ transaction: Transaction, _ dialogue: ServerDialogue, upstream: Int) {
         let path = dialogue.reversePath ?? []
         let recipients = dialogue.recipients
         let content = dialogue.content
         let id = transaction.message
         let name = upstreams[upstream].name
         guard let message = oracle.messages[id] else { return fail("\(name) gets a message that nobody sent: \(id)") }
-        say("\(name) takes \(id.short) for \(recipients.map { String(decoding: $0, as: UTF8.self) })")
+        logTrace("\(name) takes \(id.short) for \(recipients.map { String(decoding: $0, as: UTF8.self) })")
         if !isSender(path, of: message) { fail("\(name) gets \(id) from somebody else") }
         if content != message.content {
             fail("\(name) gets other bytes of \(id): \(content.count) in place of \(message.content.count)")
         }
-        if message.options.tls == .required, message.reversePath != nil, !dialogue.isProtected {
+        if message.options.tls == .required, message.reversePath != nil, !dialogue.requiresTLS {
             fail("\(name) gets \(id) without REQUIRETLS")
         }
         if message.isEightBit, !dialogue.isEightBit {
@@ -193,22 +194,24 @@ extension Simulation {
         for address in recipients {
             guard let index = message.index(of: address) else { return fail("\(name) gets \(id) for a stranger") }
             var delivery = TrackedMessage.Delivery(attempt: key, upstream: name, at: scheduler.now)
-            delivery.isReportedOn = dialogue.offers.dsn
+            delivery.upstreamSupportsDSN = dialogue.offers.dsn
             let notify = message.options.recipient(index).notify
-            if dialogue.offers.dsn, (notify != nil) != (dialogue.asked[address]?.contains("NOTIFY=") ?? false) {
-                fail("\(name) is not told whom to tell of \(id): \(dialogue.asked[address] ?? "")")
+            if dialogue.offers.dsn,
+                (notify != nil) != (dialogue.recipientParameters[address]?.contains("NOTIFY=") ?? false)
+            {
+                fail("\(name) is not told whom to tell of \(id): \(dialogue.recipientParameters[address] ?? "")")
             }
             oracle.messages[id]?.recipients[index].deliveries.append(delivery)
             totals.deliveries += 1
             onDelivery?(id, address, name)
-            checkRepetition(id, index)
+            checkDuplicateIsJustified(id, index)
             scheduleReports(on: index, key, upstream: upstreams[upstream].settings)
         }
     }
 
     /// Invariant 7: a duplicate delivery requires an attempt that was unanswered, or still open when the journal
     /// changed owner.
-    private func checkRepetition(_ id: MessageID, _ index: Int) {
+    private func checkDuplicateIsJustified(_ id: MessageID, _ index: Int) {
         guard let message = oracle.messages[id] else { return }
         let recipient = message.recipients[index]
         guard recipient.deliveries.count > 1 else { return }
@@ -229,14 +232,14 @@ extension Simulation {
     func checkTakeover(_ journal: JournalID, _ epoch: UInt64, _ machine: Machine) {
         // A paused node may report its takeover after the next owner's. Its lease has expired, and it can commit
         // nothing.
-        guard let chronicle = chronicles[journal], !chronicle.isDamaged, !chronicle.isRetired,
+        guard let chronicle = journalOracles[journal], !chronicle.isDamaged, !chronicle.isRetired,
             chronicle.committedEpoch <= epoch, machine.node?.owner(of: journal)?.epoch == epoch
         else { return }
-        for id in oracle.order {
+        for id in oracle.messageIDsInOrder {
             guard let message = oracle.messages[id], message.journals.last == journal, !message.isFinished,
                 !message.isDamaged, message.isNewestCommitted
             else { continue }
-            totals.reclaimed += 1
+            totals.reclaimedMessages += 1
             guard let status = machine.node?.message(id, at: machine.now(scheduler.now)) else {
                 return fail("I5: \(machine.name) takes \(journal.short) over and does not know \(id)")
             }
@@ -264,5 +267,5 @@ extension Simulation {
 }
 
 extension MessageStatus {
-    var hasHeld: Bool { recipients.contains { $0.state == "held" } }
+    var hasHeldRecipient: Bool { recipients.contains { $0.state == "held" } }
 }

@@ -14,7 +14,7 @@ package struct DirectRun {
     }
 
     /// What must happen to a domain's mail.
-    private enum Promise {
+    private enum ExpectedOutcome {
         case prompt
         /// It leaves directly, and long before its first retry.
         case sameTry
@@ -25,7 +25,7 @@ package struct DirectRun {
     private final class Log {
         var submitted: [(id: MessageID, at: Instant, domain: String, recipients: Int)] = []
         var delivered: [MessageID: [(at: Instant, upstream: String)]] = [:]
-        var begun: [Simulation.Begun] = []
+        var startedTransactions: [Simulation.StartedTransaction] = []
     }
 
     private static let dailyLimit = 60
@@ -37,16 +37,16 @@ package struct DirectRun {
     private let limit: Limit
     private let upstream: Upstream
     private let hasFallback: Bool
-    private var promises: [String: Promise] = [:]
-    private var hangingSites = 0
+    private var expectedOutcomes: [String: ExpectedOutcome] = [:]
+    private var hangingSiteCount = 0
 
     package static func run(seed: UInt64, trace: ((String) -> Void)? = nil) -> Simulation {
         var run = DirectRun(seed: seed)
         run.simulation.trace = trace
-        run.drawSites()
+        run.addRandomSites()
         run.send()
         run.checkLimit()
-        run.checkPromises()
+        run.checkExpectedOutcomes()
         // A cluster's heartbeats make the wait for retries expensive.
         guard !run.hasDailyLimit, run.simulation.nodeCount == 1 else { return run.simulation }
         run.simulation.run(for: firstRetry * 1.2)
@@ -88,7 +88,7 @@ package struct DirectRun {
             configuration.lease = .seconds(10)
         }
         simulation = Simulation(scenario: configuration, nodes: nodes, turns: 30_000_000)
-        simulation.onTransaction = { [log] in if $0.upstream == "up1" { log.begun.append($0) } }
+        simulation.onTransaction = { [log] in if $0.upstream == "up1" { log.startedTransactions.append($0) } }
         simulation.onDelivery = { [log, unowned simulation] id, _, upstream in
             log.delivered[id, default: []].append((simulation.clock, upstream))
         }
@@ -104,7 +104,7 @@ package struct DirectRun {
 
     // MARK: Sites and traffic
 
-    private mutating func drawSites() {
+    private mutating func addRandomSites() {
         addSite("google", hosts: ["aspmx.l.google.com", "alt1.aspmx.l.google.com"], [], .prompt)
         for number in 0..<random.pick([1, 4, 12]) { addSite("good\(number)", [], .prompt) }
         let busy = Reply(451, 4, 3, 0, "Temporary failure")
@@ -134,32 +134,32 @@ package struct DirectRun {
                 let deferral = SimulatedInternet.Behaviour.defers(
                     domain: "d0.\(name).example", random.pick([busy, Reply(450, 4, 7, 1, "Rate limit exceeded")]))
                 addSite(name, [deferral, deferral], .prompt)
-                promises["d0.\(name).example"] = .byFallback
+                expectedOutcomes["d0.\(name).example"] = .byFallback
             default: addSite(name, [.replies(Reply(554, 5, 7, 1, "Your IP address is blocked"), at: nil)], .byFallback)
             }
         }
     }
 
     private mutating func addSite(
-        _ name: String, hosts: [String]? = nil, _ behaviours: [SimulatedInternet.Behaviour], _ promise: Promise
+        _ name: String, hosts: [String]? = nil, _ behaviours: [SimulatedInternet.Behaviour], _ promise: ExpectedOutcome
     ) {
         let hosts = hosts ?? ["mx1.\(name).example", "mx2.\(name).example"]
         for (host, behaviour) in zip(hosts, behaviours) {
             simulation.internet.behaviours[host] = behaviour
             switch behaviour {
-            case .dead, .neverGreets: hangingSites += 1
+            case .dead, .neverGreets: hangingSiteCount += 1
             default: break
             }
         }
         for number in 0..<random.pick([1, 2, 6]) {
             simulation.internet.domains["d\(number).\(name).example"] = MailHosts(hosts.map { [$0] })
-            promises["d\(number).\(name).example"] = promise
+            expectedOutcomes["d\(number).\(name).example"] = promise
         }
     }
 
     private mutating func send() {
         simulation.run(for: .seconds(5))
-        let domains = promises.keys.sorted()
+        let domains = expectedOutcomes.keys.sorted()
         let interval = random.pick([Duration.milliseconds(5), .milliseconds(100), .seconds(1), .minutes(1)])
         for _ in 0..<(interval == .minutes(1) ? 5 : 120) where simulation.violation == nil {
             let domain = random.pick(domains)
@@ -171,24 +171,26 @@ package struct DirectRun {
             simulation.run(for: interval)
         }
         let end = simulation.clock + (hasDailyLimit ? .minutes(1) : Self.firstRetry * 0.9)
-        while simulation.clock < end, simulation.violation == nil, !areKept { simulation.run(for: .seconds(1)) }
+        while simulation.clock < end, simulation.violation == nil, !areExpectationsMet {
+            simulation.run(for: .seconds(1))
+        }
     }
 
     // MARK: Checks
 
     /// The rate that applies to a domain's mail, and the transactions that count against it.
-    private func pace(of domain: String) -> (rate: Rate, begun: [Instant])? {
-        if limit == .rate || limit == .slowRate { return (upstream.rates[0], log.begun.map(\.at)) }
+    private func rateAndStartTimes(of domain: String) -> (rate: Rate, begun: [Instant])? {
+        if limit == .rate || limit == .slowRate { return (upstream.rates[0], log.startedTransactions.map(\.at)) }
         guard domain.contains(".google."), let rate = upstream.perProvider["google"]?.rates.first else { return nil }
         let ids = Set(log.submitted.filter { $0.domain.contains(".google.") }.map(\.id))
-        return (rate, log.begun.filter { ids.contains($0.message) }.map(\.at))
+        return (rate, log.startedTransactions.filter { ids.contains($0.message) }.map(\.at))
     }
 
     private var hasDailyLimit: Bool { limit == .daily || limit == .warmup }
 
-    private var areKept: Bool {
+    private var areExpectationsMet: Bool {
         log.submitted.allSatisfy {
-            promises[$0.domain] == .nothing || promises[$0.domain] == .byFallback && !hasFallback
+            expectedOutcomes[$0.domain] == .nothing || expectedOutcomes[$0.domain] == .byFallback && !hasFallback
                 || simulation.isFinished($0.id)
         }
     }
@@ -197,7 +199,7 @@ package struct DirectRun {
         // A transaction on a connection that turns out to be closed uses no quota.
         let sent = log.delivered.values.count { $0.contains { $0.upstream == "up1" } }
         if hasDailyLimit, sent > Self.dailyLimit { fail("\(sent) messages exceed the daily limit") }
-        guard let (rate, begun) = pace(of: "d0.google.example") else { return }
+        guard let (rate, begun) = rateAndStartTimes(of: "d0.google.example") else { return }
         let window = max(rate.period, .seconds(10))
         for start in begun {
             let count = begun.count { $0 >= start && $0 < start + window }
@@ -208,33 +210,34 @@ package struct DirectRun {
     }
 
     /// How long a healthy site's mail may take, apart from rates.
-    private var slack: Duration {
+    private var allowedDeliveryDelay: Duration {
         // Nodes exchange their shares of a limit by gossip.
         let sharing = Duration.seconds(simulation.nodeCount > 1 && limit != .none ? 5 : 0)
         // With few connections, each hanging site holds one for two seconds before it is known to be slow.
         let reserved = upstream.maximumConnections / simulation.nodeCount / 4
         // A daily limit is reserved on disk before it is used, ten messages at a time.
         let reserving = Duration.seconds(hasDailyLimit ? Self.dailyLimit / 10 : 0)
-        return .seconds(3) + sharing + reserving + .seconds(2) * (hangingSites / reserved)
+        return .seconds(3) + sharing + reserving + .seconds(2) * (hangingSiteCount / reserved)
     }
 
-    private func checkPromises() {
+    private func checkExpectedOutcomes() {
         for message in log.submitted {
             let deliveries = log.delivered[message.id] ?? []
             let end = deliveries.count < message.recipients ? simulation.clock : deliveries[deliveries.count - 1].at
             let name = "\(message.id.short) to \(message.domain)"
             // Connections that are being opened hold some of the quota.
             if hasDailyLimit,
-                log.begun.count(where: { $0.at <= message.at + slack }) + hangingSites * simulation.nodeCount + 20
+                log.startedTransactions.count(where: { $0.at <= message.at + allowedDeliveryDelay }) + hangingSiteCount
+                    * simulation.nodeCount + 20
                     >= Self.dailyLimit
             {
                 continue
             }
-            switch promises[message.domain] {
+            switch expectedOutcomes[message.domain] {
             case .prompt:
-                var allowed = slack
-                if let (rate, begun) = pace(of: message.domain) {
-                    let used = begun.count { $0 >= message.at && $0 <= end } + hangingSites * simulation.nodeCount
+                var allowed = allowedDeliveryDelay
+                if let (rate, begun) = rateAndStartTimes(of: message.domain) {
+                    let used = begun.count { $0 >= message.at && $0 <= end } + hangingSiteCount * simulation.nodeCount
                     allowed += .seconds(1.25 * Double(used) / rate.perSecond)
                 }
                 if end - message.at > allowed { fail("\(name) took \((end - message.at).short), not \(allowed.short)") }

@@ -9,10 +9,10 @@ extension SimulatedDisk {
     ///
     /// - Parameter mayTear: Whether a journal's copy may be left with a torn end, which start-up cannot tell from
     ///   damage.
-    func processDied(
+    func simulateCrash(
         losing loss: Loss, mayTear: (JournalID) -> Bool, isSyncedAtStart: Bool, _ random: inout SeededRandom
     ) {
-        let operations = forgetQueue().filter(\.isEffective)
+        let operations = dropPendingOperations().filter(\.modifiesDisk)
         if random.chance(0.5) {
             performPart(of: operations, mayTear, &random)
         } else {
@@ -34,7 +34,7 @@ extension SimulatedDisk {
         of operations: [Operation], _ mayTear: (JournalID) -> Bool, _ random: inout SeededRandom
     ) {
         let done = random.number(0...operations.count)
-        for operation in operations.prefix(done) { performForDeath(operation) }
+        for operation in operations.prefix(done) { performDiscardingEvents(operation) }
         guard done < operations.count, case .request(.write(let journal, let offset, let bytes, _)) = operations[done]
         else {
             return
@@ -49,13 +49,13 @@ extension SimulatedDisk {
 
     /// Zeroes a random subset of the unsynced sectors. One sector may be torn in the middle.
     private func loseUnsynced(_ journal: JournalID, _ random: inout SeededRandom) {
-        guard var file = files[journal], file.synced < file.bytes.count else { return }
+        guard var file = files[journal], file.syncedByteCount < file.bytes.count else { return }
         let keep = random.pick([0.0, 1.0, 0.5, 0.9])
-        let torn = random.number(file.synced...file.bytes.count - 1) / SimulatedDisk.sector
-        var start = file.synced
+        let torn = random.number(file.syncedByteCount...file.bytes.count - 1) / SimulatedDisk.sectorSize
+        var start = file.syncedByteCount
         while start < file.bytes.count {
-            let end = min((start / SimulatedDisk.sector + 1) * SimulatedDisk.sector, file.bytes.count)
-            let isTorn = start / SimulatedDisk.sector == torn && random.chance(0.5)
+            let end = min((start / SimulatedDisk.sectorSize + 1) * SimulatedDisk.sectorSize, file.bytes.count)
+            let isTorn = start / SimulatedDisk.sectorSize == torn && random.chance(0.5)
             if isTorn {
                 let from = random.number(start...end)
                 for index in from..<end { file.bytes[index] = 0 }
@@ -64,18 +64,19 @@ extension SimulatedDisk {
             }
             start = end
         }
-        while file.bytes.count > file.synced, file.bytes.last == 0 { file.bytes.removeLast() }
+        while file.bytes.count > file.syncedByteCount, file.bytes.last == 0 { file.bytes.removeLast() }
         files[journal] = file
         rescan(journal)
     }
 
     /// Drops a random number of unsynced frames from the end, without tearing any.
     private func loseUnsyncedFrames(_ journal: JournalID, _ random: inout SeededRandom) {
-        guard let file = files[journal], file.synced < file.bytes.count else { return }
+        guard let file = files[journal], file.syncedByteCount < file.bytes.count else { return }
         let unsynced = SimulatedDisk.headers(in: file.bytes, of: journal, at: 0).map { $0 + $1.frameLength }
-        let ends = [file.synced] + unsynced.filter { $0 > file.synced && $0 <= file.frames.last?.end ?? 0 }
-        cut(journal, to: UInt64(random.pick(ends)))
-        changed.insert(journal)
+        let ends =
+            [file.syncedByteCount] + unsynced.filter { $0 > file.syncedByteCount && $0 <= file.frames.last?.end ?? 0 }
+        truncate(journal, to: UInt64(random.pick(ends)))
+        changedJournals.insert(journal)
     }
 
     /// Flips bits in one byte of a file, at least half of the time in its last frame. Returns the byte's offset.
@@ -93,18 +94,18 @@ extension SimulatedDisk {
     /// Rebuilds the list of a file's leading intact frames, as the next start-up will find them.
     func rescan(_ journal: JournalID) {
         guard let file = files[journal] else { return }
-        changed.insert(journal)
-        var frames: [Placed] = []
+        changedJournals.insert(journal)
+        var frames: [FrameExtent] = []
         let result = try? scanJournal(
             journal, length: length(journal), afterDamage: .stop,
             read: { offset, count in read(journal, at: offset, count: count) },
-            frame: { frames += placed($0.header, at: $0.offset, of: journal) })
+            frame: { frames += frameExtents($0.header, at: $0.offset, of: journal) })
         files[journal]?.frames = frames
         // If the last frame ends with zeros, `bytes` may lack them, because they look like unwritten space. Add them back.
         let lacking = Int(frames.last?.end ?? 0) - file.bytes.count
         if lacking > 0 { files[journal]?.bytes.append(contentsOf: repeatElement(0, count: lacking)) }
-        files[journal]?.recorded = min(file.recorded, frames.count)
-        files[journal]?.agreed = min(file.agreed, frames.count)
-        if result?.damage != nil { files[journal]?.isDamagedUnseen = true }
+        files[journal]?.recordedFrameCount = min(file.recordedFrameCount, frames.count)
+        files[journal]?.matchingFrameCount = min(file.matchingFrameCount, frames.count)
+        if result?.damage != nil { files[journal]?.hasUndetectedDamage = true }
     }
 }

@@ -25,18 +25,18 @@ extension Simulation {
     /// Keeps the node's new syncs from completing until `time` has passed.
     package func stallDisk(_ node: Int, for time: Duration) {
         count(.diskStall)
-        say("the disk of \(machines[node].name) stalls for \(time)")
+        logTrace("the disk of \(machines[node].name) stalls for \(time)")
         machines[node].stalledUntil = max(machines[node].stalledUntil ?? scheduler.now, scheduler.now + time)
     }
 
     package func delaySyncs(_ node: Int, by delay: Duration) {
-        say("each sync of \(machines[node].name) takes \(delay) longer")
+        logTrace("each sync of \(machines[node].name) takes \(delay) longer")
         machines[node].syncDelay = delay
     }
 
     /// Whether the disk is in a stalled or slowed sync. The disk thread then reports nothing, not even the free space.
     func isInDelayedSync(_ machine: Machine) -> Bool {
-        machine.disk.round != nil
+        machine.disk.operationsInProgress != nil
             && (machine.syncDelay > .zero || machine.stalledUntil ?? scheduler.now > scheduler.now)
     }
 

@@ -9,11 +9,11 @@ extension Simulation {
         switch effect {
         case .cluster(let request): carryOut(request, machine)
         case .readContent(let ticket, let content, let limit):
-            machine.disk.ask(.content(ticket, content, limit: limit))
-        case .versionActive(let versions, let peers): speak(versions, with: peers, machine)
+            machine.disk.enqueue(.content(ticket, content, limit: limit))
+        case .versionActive(let versions, let peers): activateVersions(versions, with: peers, machine)
         case .answer(let ticket, let answer): submissionAnswered(ticket, answer, machine)
-        case .streamDurable(let stream, let bytes): machine.streamDurable[stream]? += bytes
-        case .streamLost(let stream): machine.streamDurable[stream] = nil
+        case .streamDurable(let stream, let bytes): machine.durableBytesByStream[stream]? += bytes
+        case .streamLost(let stream): machine.durableBytesByStream[stream] = nil
         case .findHosts(let upstream, let domain): findHosts(of: domain, by: upstream, machine)
         case .connect(let connection, let upstream, let target, _): connect(connection, upstream, target, machine)
         case .transact(_, let transaction) where poisoned.contains(transaction.message):
@@ -23,27 +23,27 @@ extension Simulation {
         case .interrupt(let connection, let transaction): interrupt(connection, transaction, machine)
         case .close(let connection): close(connection, machine)
         case .commandAnswer(let ticket, let answer): commandAnswered(ticket, answer, machine)
-        case .recorded(let ticket, let refused): recorded(ticket, refused, machine)
+        case .recorded(let ticket, let refused): handleRecordResult(ticket, refused, machine)
         case .forgotten, .asked, .answered, .suppressions, .quarantineChanged: break
         case .log(let logEvent): observe(logEvent, machine)
         case .drainRequested: drainRequested(machine)
         case .drainSessions: drainSessions(machine)
         case .admitSessions: admitSessions(machine)
-        case .drained: drained(machine)
+        case .drained: handleDrained(machine)
         }
     }
 
     private func carryOut(_ request: ClusterRequest, _ machine: Machine) {
         switch request {
         case .send(let peer, let message):
-            if case .release(let epochs) = message { released(epochs, machine) }
+            if case .release(let epochs) = message { recordReleases(epochs, machine) }
             send(message, to: peer, from: machine)
         case .disk(let request):
-            let request = withZeros(request)
+            let request = fillingGapsWithZeros(request)
             check(request, machine)
-            machine.disk.ask(.request(request))
-        case .met(let peer): machine.disk.ask(.met(peer))
-        case .knock(let peer): knock(peer, by: machine)
+            machine.disk.enqueue(.request(request))
+        case .rememberPeerDisk(let peer): machine.disk.enqueue(.recordKnownPeer(peer))
+        case .probePort(let peer): probePort(peer, by: machine)
         case .stop(let reason): fail("\(machine.name) stops: \(reason)")
         }
     }
@@ -52,43 +52,44 @@ extension Simulation {
         switch request {
         case .storePromise(let journal, let promise, _):
             // Compare with the disk's queued or stored promise: a promise that a power loss erased before its sync does not count.
-            let before = machine.disk.promised(journal)?.epoch ?? 0
+            let before = machine.disk.latestPromise(journal)?.epoch ?? 0
             if promise.epoch < before {
                 fail("I2: \(machine.name) promises epoch \(promise.epoch) of \(journal.short) after \(before)")
             }
         case .write(let journal, let offset, let bytes, _): readFrames(bytes, of: journal, at: offset, machine)
-        case .cut(let journal, let end, _):
-            checkCut(journal, to: end, machine)
+        case .truncate(let journal, let end, _):
+            checkTruncation(journal, to: end, machine)
             forgetHolders(journal, from: end, machine.disk)
         case .writeTombstone(let tombstone, _):
-            committedRetirement(tombstone.journal, machine)
+            checkRetirementCommitted(tombstone.journal, machine)
             // A journal whose opening never committed is buried without being retired.
-            if chronicles[tombstone.journal]?.committed.isEmpty == true {
+            if journalOracles[tombstone.journal]?.committed.isEmpty == true {
                 machine.disk.acknowledgedEpochs[tombstone.journal] = nil
             }
         case .setAside(let journal):
-            checkMayGo(journal, "set aside")
-            chronicles[journal]?.isSetAside = true
+            checkJournalRemovable(journal, "set aside")
+            journalOracles[journal]?.isSalvaged = true
         case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
         case .rescue(let journal):
             // A node may set a needed copy aside only if its disk's revert was detected late. Skip this journal's checks then.
-            if isWitnessLate {
-                chronicles[journal]?.isDamaged = true
+            if didRestartBeforeRevertDetection {
+                journalOracles[journal]?.isDamaged = true
                 return
             }
-            guard let chronicle = chronicles[journal], !chronicle.isRetired, !chronicle.committed.isEmpty else {
+            guard let chronicle = journalOracles[journal], !chronicle.isRetired, !chronicle.committed.isEmpty else {
                 return
             }
             fail("\(machine.name) sets its copy of \(journal.short) aside")
-        case .writeWithGaps, .forgetTombstone, .damaged, .whole, .read, .scan, .storeRecords, .storeProgress, .markDisk:
+        case .writeWithGaps, .forgetTombstone, .markDamaged, .clearDamagedMark, .read, .scan, .storeRecords,
+            .storeProgress, .markDisk:
             break
         }
     }
 
-    private func released(_ epochs: [JournalEpoch], _ machine: Machine) {
-        for item in epochs where chronicles[item.journal]?.owners[item.epoch]?.node == machine.name {
+    private func recordReleases(_ epochs: [JournalEpoch], _ machine: Machine) {
+        for item in epochs where journalOracles[item.journal]?.owners[item.epoch]?.node == machine.name {
             guard releases[item] == nil else { continue }
-            releases[item] = (scheduler.now, machine.index, machine.process)
+            releases[item] = (scheduler.now, machine.index, machine.processNumber)
         }
     }
 
@@ -103,10 +104,10 @@ extension Simulation {
             strandedJournals.insert(JournalEpoch(journal, epoch))
         case .handedOver(let journal, let epoch): checkHandover(journal, epoch, machine)
         case .lateOutcome: totals.lateOutcomes += 1
-        case .upstreamEjected(let name, _, _, _): ejected.insert(name)
-        case .retired: totals.retired += 1
+        case .upstreamEjected(let name, _, _, _): ejectedUpstreams.insert(name)
+        case .retired: totals.retiredCopies += 1
         case .diskStalled: checkStalled(machine)
-        case .diskReverted where machine.disk.reverts == 0: fail("\(machine.name) takes its disk for reverted")
+        case .diskReverted where machine.disk.revertCount == 0: fail("\(machine.name) takes its disk for reverted")
         default: break
         }
     }
@@ -123,23 +124,23 @@ extension Simulation {
                 case .header(let header) = FrameHeader.parse(bytes, at: index, journal: journal, offset: place),
                 index + header.frameLength <= bytes.count
             else { return fail("what is written to \(journal.short) at \(place) is no whole frame") }
-            let key = Chronicle.Place(epoch: header.epoch, offset: place)
+            let key = JournalOracle.FramePosition(epoch: header.epoch, offset: place)
             if header.isGap {
                 checkGap(header, at: place, of: journal, machine)
-            } else if let known = chronicles[journal]?.written[key] {
+            } else if let known = journalOracles[journal]?.writtenFrames[key] {
                 if known.checksum != header.bodyChecksum || known.end != place + UInt64(header.frameLength) {
                     fail("I3: two frames of \(journal.short) at \(place) in epoch \(header.epoch)")
                 }
                 checkReadable(key, of: journal, machine)
-                if case .outcome(let outcome) = known.record { replacesLate(outcome, journal, machine) }
+                if case .outcome(let outcome) = known.record { dropSupersededLateOutcomes(outcome, journal, machine) }
             } else {
-                firstWritten(header, bytes, index, journal, place, machine)
+                recordFirstWrite(header, bytes, index, journal, place, machine)
             }
             index += header.frameLength
         }
     }
 
-    private func firstWritten(
+    private func recordFirstWrite(
         _ header: FrameHeader, _ bytes: [UInt8], _ index: Int, _ journal: JournalID, _ place: UInt64,
         _ machine: Machine
     ) {
@@ -148,41 +149,43 @@ extension Simulation {
             let record = try? Frame.decodeRecord(
                 kind: header.kind, body: bytes, in: body, at: place + UInt64(FrameHeader.size), content: .kept)
         else { return fail("a frame that \(journal.short) gets can't be read") }
-        say("      \(machine.name) \(journal.short)@\(place) epoch \(header.epoch): \(record.summary)")
-        guard let owner = chronicles[journal]?.owners[header.epoch] else {
+        logTrace("      \(machine.name) \(journal.short)@\(place) epoch \(header.epoch): \(record.summary)")
+        guard let owner = journalOracles[journal]?.owners[header.epoch] else {
             return fail(
                 "\(machine.name) writes a frame of \(journal.short) in epoch \(header.epoch), which nobody owns")
         }
         if owner != machine.asOwner {
             fail("\(machine.name) writes a new frame of \(journal.short) in epoch \(header.epoch) of \(owner)")
         }
-        let key = Chronicle.Place(epoch: header.epoch, offset: place)
-        let frame = Chronicle.Frame(
+        let key = JournalOracle.FramePosition(epoch: header.epoch, offset: place)
+        let frame = JournalOracle.Frame(
             record: record, end: place + UInt64(header.frameLength), checksum: header.bodyChecksum,
-            version: machine.spoken.lowerBound)
-        chronicles[journal]?.wrote(frame, at: key)
+            version: machine.advertisedVersions.lowerBound)
+        journalOracles[journal]?.recordWrite(frame, at: key)
         checkWritten(record, in: journal, machine)
-        if case .outcome(let outcome) = record { replacesLate(outcome, journal, machine) }
-        oracle.written(FrameKey(journal: journal, epoch: header.epoch, offset: place), about: record.messages)
+        if case .outcome(let outcome) = record { dropSupersededLateOutcomes(outcome, journal, machine) }
+        oracle.recordUncommittedFrame(
+            FrameKey(journal: journal, epoch: header.epoch, offset: place), about: record.messages)
     }
 
     /// Forgets the late outcomes that an owner's outcome frame supersedes.
-    private func replacesLate(_ outcome: OutcomeRecord, _ journal: JournalID, _ machine: Machine) {
+    private func dropSupersededLateOutcomes(_ outcome: OutcomeRecord, _ journal: JournalID, _ machine: Machine) {
         guard !machine.lateOutcomes.isEmpty else { return }
         for result in outcome.results {
-            let place = LatePlace(journal: journal, message: outcome.message, recipient: result.recipient)
+            let place = LateOutcomeKey(journal: journal, message: outcome.message, recipient: result.recipient)
             machine.lateOutcomes[place] = nil
         }
     }
 
     /// Checks that a journal is removed only when each of its messages is finished, or is in another journal.
-    func checkMayGo(_ journal: JournalID, _ how: String) {
-        for id in oracle.order {
-            guard let message = oracle.messages[id], message.journals.contains(journal), message.isPromised,
+    func checkJournalRemovable(_ journal: JournalID, _ how: String) {
+        for id in oracle.messageIDsInOrder {
+            guard let message = oracle.messages[id], message.journals.contains(journal), message.isDeliveryOwed,
                 !message.isFinished, !message.isDamaged
             else { continue }
             let elsewhere = message.journals.contains { other in
-                other != journal && chronicles[other]?.isRetired == false && chronicles[other]?.isSetAside == false
+                other != journal && journalOracles[other]?.isRetired == false
+                    && journalOracles[other]?.isSalvaged == false
             }
             if !elsewhere { fail("I5: \(journal.short) is \(how) with \(id) unfinished in it") }
         }

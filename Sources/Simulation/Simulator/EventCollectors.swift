@@ -8,15 +8,15 @@ extension Simulation {
     /// meanwhile.
     func scheduleEventCollection() {
         guard plan.collectsEvents else { return }
-        let interval = plan.isDense ? Duration.seconds(1) : .minutes(2)
+        let interval = plan.isMultiNode ? Duration.seconds(1) : .minutes(2)
         scheduler.after(random.duration(interval / 10...interval)) { [unowned self] in
             for machine in live {
-                let process = machine.process
+                let process = machine.processNumber
                 for journal in machine.node?.journalsToCollect() ?? [] where !journal.range.isEmpty {
                     let end = journal.range.upperBound
                     scheduler.after(random.duration(interval / 100...interval * 2)) { [unowned self] in
-                        guard machine.process == process, machine.node != nil else { return }
-                        chronicles[journal.id]?.recordCollected(upTo: end)
+                        guard machine.processNumber == process, machine.node != nil else { return }
+                        journalOracles[journal.id]?.recordCollected(upTo: end)
                         feed(machine, .eventsCollected(journal.id, upTo: end))
                     }
                 }
@@ -32,21 +32,23 @@ extension Simulation {
     }
 
     /// Checks a newly committed frame against invariant 13.
-    func checkEvents(_ record: Record, end: UInt64, of chronicle: Chronicle) {
+    func checkEvents(_ record: Record, end: UInt64, of chronicle: JournalOracle) {
         guard plan.collectsEvents, !chronicle.isDamaged else { return }
         var retained: [MessageID] = []
         switch record {
         case .accept(let accept) where !StoredField.events.values(in: accept.headerFields).isEmpty:
-            chronicle.marked.insert(accept.id)
-            return chronicle.uncollected.append((end, accept.id))
-        case .outcome(let outcome) where chronicle.marked.contains(outcome.message):
-            return chronicle.uncollected.append((end, outcome.message))
+            chronicle.messagesWithEvents.insert(accept.id)
+            return chronicle.uncollectedEventFrames.append((end, accept.id))
+        case .outcome(let outcome) where chronicle.messagesWithEvents.contains(outcome.message):
+            return chronicle.uncollectedEventFrames.append((end, outcome.message))
         case .checkpoint(let ids): retained = ids
         case .retire: break
         default: return
         }
         guard
-            let lost = chronicle.uncollected.first(where: { $0.end > chronicle.collected && !retained.contains($0.id) })
+            let lost = chronicle.uncollectedEventFrames.first(where: {
+                $0.end > chronicle.eventsCollectedOffset && !retained.contains($0.id)
+            })
         else { return }
         fail("I13: \(chronicle.id.short) drops an event of \(lost.id.short) that was not collected")
     }
@@ -61,9 +63,9 @@ extension Simulation {
     }
 }
 
-extension Chronicle {
+extension JournalOracle {
     fileprivate func recordCollected(upTo end: UInt64) {
-        collected = max(collected, end)
-        uncollected.removeAll { $0.end <= end }
+        eventsCollectedOffset = max(eventsCollectedOffset, end)
+        uncollectedEventFrames.removeAll { $0.end <= end }
     }
 }

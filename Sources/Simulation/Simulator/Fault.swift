@@ -85,16 +85,16 @@ package struct Totals: Sendable {
     /// `turns` counts the scheduler's actions, and `steps` the events that nodes handled.
     package var turns = 0
     package var steps = 0
-    package var simulated = Duration.zero
+    package var simulatedTime = Duration.zero
     /// The shortest simulated time among several runs; nil for a single run.
-    package var shortest: Duration?
+    package var shortestSimulatedTime: Duration?
     package var faults: [Fault: Int] = [:]
     /// `letters` counts the clients' messages, and `submitted` their submissions, including retries.
     package var clientMessages = 0
     package var submitted = 0
     package var unanswered = 0
     /// Resent messages that were recognised and answered with their original id.
-    package var recognised = 0
+    package var recognisedResubmissions = 0
     /// Resent messages that were not recognised, and so were delivered twice.
     package var sentTwice = 0
     package var accepted = 0
@@ -107,14 +107,14 @@ package struct Totals: Sendable {
     package var expired = 0
     package var held = 0
     package var commands = 0
-    package var starts = 0
+    package var nodeStarts = 0
     package var takeovers = 0
-    package var reclaimed = 0
+    package var reclaimedMessages = 0
     /// Journals that were released because their mail was stranded.
-    package var transfers = 0
+    package var strandedJournalTransfers = 0
     package var lateOutcomes = 0
-    package var records = 0
-    package var retired = 0
+    package var recordsWritten = 0
+    package var retiredCopies = 0
     /// Copies that were compacted, and gaps that nodes received in place of dropped frames.
     package var compactions = 0
     package var gaps = 0
@@ -123,10 +123,10 @@ package struct Totals: Sendable {
     /// How often two nodes held the same lease. This must be zero, except in negative tests.
     package var doubleLeases = 0
     /// How often `status` was read while mail suffered, and how often the nodes that it said may fail were killed.
-    package var readsDuringDelays = 0
-    package var testedFailures = 0
+    package var statusReadsDuringDelays = 0
+    package var faultToleranceChecks = 0
     /// The nodes that were removed or forgotten.
-    package var forgotten = 0
+    package var forgottenNodes = 0
 
     package init() {}
 
@@ -136,15 +136,17 @@ package struct Totals: Sendable {
         steps += other.steps
         clientMessages += other.clientMessages
         unanswered += other.unanswered
-        recognised += other.recognised
+        recognisedResubmissions += other.recognisedResubmissions
         sentTwice += other.sentTwice
-        reclaimed += other.reclaimed
-        transfers += other.transfers
+        reclaimedMessages += other.reclaimedMessages
+        strandedJournalTransfers += other.strandedJournalTransfers
         lateOutcomes += other.lateOutcomes
-        records += other.records
+        recordsWritten += other.recordsWritten
         doubleLeases += other.doubleLeases
-        simulated += other.simulated
-        shortest = [shortest, other.shortest ?? other.simulated].compactMap { $0 }.min()
+        simulatedTime += other.simulatedTime
+        shortestSimulatedTime = [shortestSimulatedTime, other.shortestSimulatedTime ?? other.simulatedTime].compactMap {
+            $0
+        }.min()
         faults.merge(other.faults, uniquingKeysWith: +)
         submitted += other.submitted
         accepted += other.accepted
@@ -157,34 +159,34 @@ package struct Totals: Sendable {
         expired += other.expired
         held += other.held
         commands += other.commands
-        starts += other.starts
+        nodeStarts += other.nodeStarts
         takeovers += other.takeovers
-        retired += other.retired
+        retiredCopies += other.retiredCopies
         compactions += other.compactions
         gaps += other.gaps
         upgrades += other.upgrades
-        readsDuringDelays += other.readsDuringDelays
-        testedFailures += other.testedFailures
-        forgotten += other.forgotten
+        statusReadsDuringDelays += other.statusReadsDuringDelays
+        faultToleranceChecks += other.faultToleranceChecks
+        forgottenNodes += other.forgottenNodes
     }
 
     /// A human-readable summary of several lines.
     package var report: String {
-        let hours = simulated.inSeconds / 3600
+        let hours = simulatedTime.inSeconds / 3600
         var lines = [
             "\(seeds) seeds, \(steps) events, \((hours * 10).rounded() / 10) hours simulated, "
-                + "the shortest \(Int((shortest ?? simulated).inSeconds)) s",
+                + "the shortest \(Int((shortestSimulatedTime ?? simulatedTime).inSeconds)) s",
             "clients: \(clientMessages) messages handed in \(submitted) times, \(accepted) answered 250, \(refused) refused, "
-                + "\(unanswered) connections broke, \(recognised) recognised when sent again, "
+                + "\(unanswered) connections broke, \(recognisedResubmissions) recognised when sent again, "
                 + "\(sentTwice) delivered twice for that",
             "outcomes: \(deliveries) deliveries (\(duplicates) of them repeated), \(resent) resent, \(bounces) bounces, "
                 + "\(warnings) delay warnings, \(expired) expired, \(lateOutcomes) came late and were used",
-            "nodes: \(starts) starts, \(takeovers) takeovers with \(reclaimed) messages, \(retired) copies retired, "
-                + "\(commands) commands answered, \(records) records written, \(upgrades) changes of the build",
-            "membership: \(forgotten) nodes removed or forgotten",
-            "egress: \(transfers) journals with stranded mail handed over",
+            "nodes: \(nodeStarts) starts, \(takeovers) takeovers with \(reclaimedMessages) messages, \(retiredCopies) copies retired, "
+                + "\(commands) commands answered, \(recordsWritten) records written, \(upgrades) changes of the build",
+            "membership: \(forgottenNodes) nodes removed or forgotten",
+            "egress: \(strandedJournalTransfers) journals with stranded mail handed over",
             "compaction: \(compactions) copies compacted, \(gaps) gaps sent to other nodes",
-            "status: read \(readsDuringDelays) times while mail suffered, \(testedFailures) claims that nodes may fail tested",
+            "status: read \(statusReadsDuringDelays) times while mail suffered, \(faultToleranceChecks) claims that nodes may fail tested",
             "faults:",
         ]
         for fault in Fault.allCases {

@@ -9,13 +9,13 @@ extension Simulation {
         switch record {
         case .accept(let accept):
             checkAccept(accept)
-            oracle.indices[journal, default: [:]][accept.id] = accept.recipients
+            oracle.recipientsByJournal[journal, default: [:]][accept.id] = accept.recipients
         case .outcome(let outcome): checkOutcome(outcome, in: journal, machine)
         case .attempt(let attempt):
             let key = AttemptKey(journal: journal, message: attempt.message, number: attempt.number)
             // A damaged attempt in a journal's last frame is truncated, and its number is reused.
             if oracle.attempts[key] != nil, oracle.messages[attempt.message]?.isDamaged == false,
-                !isStale(machine, journal)
+                !isStaleOwner(machine, journal)
             {
                 fail("attempt \(key.number) of \(attempt.message) begins twice")
             }
@@ -42,7 +42,7 @@ extension Simulation {
             }
             let recipient = message.recipients[index]
             let name = "\(outcome.message) to \(String(decoding: recipient.address, as: UTF8.self))"
-            if recipient.isSettled, !message.isDamaged, !isStale(machine, journal) {
+            if recipient.isSettled, !message.isDamaged, !isStaleOwner(machine, journal) {
                 fail("\(name) is finished and gets another outcome")
             }
             switch result.status {
@@ -50,21 +50,27 @@ extension Simulation {
                 if recipient.deliveries.isEmpty { fail("I5: \(name): delivered, and no upstream has it") }
                 let attempt = AttemptKey(journal: journal, message: outcome.message, number: outcome.attempt)
                 let delivery = recipient.deliveries.last { $0.attempt == attempt } ?? recipient.deliveries.last
-                if message.options.recipient(index).wants(.success), delivery?.isReportedOn == false {
-                    expected.relayed.append(recipient.address)
+                if message.options.recipient(index).wants(.success), delivery?.upstreamSupportsDSN == false {
+                    expected.relayedRecipients.append(recipient.address)
                 }
             case .failed:
-                if message.options.recipient(index).wants(.failure) { expected.lost.append(recipient.address) }
+                if message.options.recipient(index).wants(.failure) {
+                    expected.failedRecipients.append(recipient.address)
+                }
                 let isSuppressed =
-                    result.isSuppressed && upstreams.contains { $0.everRejected.contains(recipient.address) }
+                    result.isSuppressed && upstreams.contains { $0.rejectedAddresses.contains(recipient.address) }
                 if !isSuppressed, !mayFail(message, recipient, machine) {
                     fail("\(name) failed, and no upstream refused it: \(text(result.reply))")
                 }
             case .expired:
-                if message.options.recipient(index).wants(.failure) { expected.lost.append(recipient.address) }
+                if message.options.recipient(index).wants(.failure) {
+                    expected.failedRecipients.append(recipient.address)
+                }
                 checkExpiry(message, outcome.time, name, machine)
             case .deferred, .notSent, .unanswered:
-                if message.options.recipient(index).wants(.delay) { expected.late.append(recipient.address) }
+                if message.options.recipient(index).wants(.delay) {
+                    expected.delayedRecipients.append(recipient.address)
+                }
             }
         }
         checkNotice(outcome, of: message, expected, machine)
@@ -75,9 +81,9 @@ extension Simulation {
         _ message: TrackedMessage, _ recipient: TrackedMessage.Recipient, _ machine: Machine
     ) -> Bool {
         if recipient.bounceAsked || message.isDamaged { return true }
-        let lacks = upstreams.contains { $0.everLacked(message) }
+        let lacks = upstreams.contains { $0.everLackedRequiredCapability(message) }
         let domain = text(recipient.address).split(separator: "@").last.map(String.init) ?? ""
-        let isRefused = recipient.isRefused || upstreams.contains { $0.everUnknown.contains(domain) }
+        let isRefused = recipient.isRefused || upstreams.contains { $0.domainsReportedNonexistent.contains(domain) }
         return lacks || (isRefused && !machine.configuration.softBounce)
     }
 
@@ -86,7 +92,7 @@ extension Simulation {
         let lifetime = message.reversePath == nil ? settings.nullSenderLifetime : settings.lifetime
         guard let accepted = message.accepted else { return }
         // Expiry is suspended for ten minutes after a wall clock step, as measured by the node's own clock, which may run fast.
-        if let lastStep = machine.lastStep,
+        if let lastStep = machine.lastClockStep,
             machine.now(scheduler.now).instant - machine.now(lastStep).instant < .minutes(10)
         {
             // Allow an expiry that directly follows a content read. The node may have decided on it before the clock step, and then
@@ -102,9 +108,9 @@ extension Simulation {
     private func checkNotice(
         _ outcome: OutcomeRecord, of message: TrackedMessage, _ expected: ExpectedReport, _ machine: Machine
     ) {
-        let lost = expected.lost
+        let lost = expected.failedRecipients
         guard let notice = outcome.notice else {
-            if !expected.relayed.isEmpty, message.reversePath != nil, machine.configuration.bounces.send,
+            if !expected.relayedRecipients.isEmpty, message.reversePath != nil, machine.configuration.bounces.send,
                 !message.isDamaged
             {
                 fail("\(message.id) is relayed, and its sender does not hear of it")
@@ -114,16 +120,17 @@ extension Simulation {
             }
             return
         }
-        if !lost.isEmpty { totals.bounces += 1 } else if expected.relayed.isEmpty { totals.warnings += 1 }
+        if !lost.isEmpty { totals.bounces += 1 } else if expected.relayedRecipients.isEmpty { totals.warnings += 1 }
         if message.reversePath == nil { fail("\(message.id) has the null reverse-path and causes a notice") }
         if notice.reversePath != nil { fail("the notice about \(message.id) has a reverse-path") }
         if notice.recipients != [message.reversePath] { fail("the notice about \(message.id) goes to somebody else") }
-        if notice.concerns != message.id { fail("the notice about \(message.id) names another message") }
-        if lost.isEmpty, expected.relayed.isEmpty, machine.configuration.delayWarning == nil {
+        if notice.originalMessageID != message.id { fail("the notice about \(message.id) names another message") }
+        if lost.isEmpty, expected.relayedRecipients.isEmpty, machine.configuration.delayWarning == nil {
             fail("a notice about \(message.id) without a reason")
         }
         guard case .inline(let content) = notice.content else { return }
-        checkActions(String(decoding: content, as: UTF8.self), expected, "the notice \(notice.id) about \(message.id)")
+        checkDSNActions(
+            String(decoding: content, as: UTF8.self), expected, "the notice \(notice.id) about \(message.id)")
         for address in lost where address.allSatisfy({ $0 < 0x80 }) && !content.contains(bytes: address) {
             fail("the bounce of \(message.id) does not name \(text(address))")
         }
@@ -131,21 +138,21 @@ extension Simulation {
 
     /// The recipients that a delivery report must list, by their result (RFC 3461 §5.2).
     private struct ExpectedReport {
-        var lost: [[UInt8]] = []
-        var relayed: [[UInt8]] = []
+        var failedRecipients: [[UInt8]] = []
+        var relayedRecipients: [[UInt8]] = []
         /// The delayed recipients. A report may list them only if it lists no failed recipients.
-        var late: [[UInt8]] = []
+        var delayedRecipients: [[UInt8]] = []
     }
 
-    private func checkActions(_ content: String, _ expected: ExpectedReport, _ name: String) {
+    private func checkDSNActions(_ content: String, _ expected: ExpectedReport, _ name: String) {
         func count(_ action: String) -> Int { content.ranges(of: "Action: \(action)").count }
-        if count("failed") != expected.lost.count {
-            fail("\(name) tells of \(count("failed")) failures of \(expected.lost.count)")
+        if count("failed") != expected.failedRecipients.count {
+            fail("\(name) tells of \(count("failed")) failures of \(expected.failedRecipients.count)")
         }
-        if count("relayed") != expected.relayed.count {
-            fail("\(name) tells of \(count("relayed")) relayed of \(expected.relayed.count)")
+        if count("relayed") != expected.relayedRecipients.count {
+            fail("\(name) tells of \(count("relayed")) relayed of \(expected.relayedRecipients.count)")
         }
-        if count("delayed") > (expected.lost.isEmpty ? expected.late.count : 0) {
+        if count("delayed") > (expected.failedRecipients.isEmpty ? expected.delayedRecipients.count : 0) {
             fail("\(name) warns who did not ask")
         }
     }

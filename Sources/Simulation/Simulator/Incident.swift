@@ -14,9 +14,9 @@ struct Incident: CustomStringConvertible {
     var stage: Refusal.Stage?
     var symptom: Symptom
     /// The share of commands that it affects.
-    var share: Double
+    var affectedFraction: Double
     /// If set, the upstream alternates between failing and working, for this long each.
-    var flapping: Duration?
+    var flapInterval: Duration?
     var began = Instant(nanoseconds: 0)
     /// When the upstream works again, and sends the replies that it has delayed.
     var ends = Instant.distantFuture
@@ -24,14 +24,14 @@ struct Incident: CustomStringConvertible {
     init(_ symptom: Symptom, at stage: Refusal.Stage?) {
         self.symptom = symptom
         self.stage = stage
-        share = 1
+        affectedFraction = 1
     }
 
     /// - Parameter wordings: Real replies that do not concern a recipient. The incident may use one, or a mix of their words.
     init(wordings: [Reply], _ random: inout SeededRandom) {
         stage = random.pick([nil, .mail, .mail, .rcpt, .rcpt, .data, .eod, .eod, .eod])
-        share = random.pick([1, 1, 1, 0.5, 0.2, 0.05])
-        flapping = random.chance(0.25) ? random.duration(acrossOrdersOf: .seconds(1)...(.minutes(2))) : nil
+        affectedFraction = random.pick([1, 1, 1, 0.5, 0.2, 0.05])
+        flapInterval = random.chance(0.25) ? random.duration(acrossOrdersOf: .seconds(1)...(.minutes(2))) : nil
         switch random.number(0...9) {
         case 0: symptom = .drop
         case 1: symptom = .delay(.hours(1))
@@ -51,7 +51,9 @@ struct Incident: CustomStringConvertible {
         }
     }
 
-    func isOn(at now: Instant) -> Bool { now < ends && flapping.map { Int((now - began) / $0) % 2 == 0 } ?? true }
+    func isActive(at now: Instant) -> Bool {
+        now < ends && flapInterval.map { Int((now - began) / $0) % 2 == 0 } ?? true
+    }
 
     var description: String {
         let what =
@@ -60,16 +62,16 @@ struct Incident: CustomStringConvertible {
             case .delay(let delay): "a delay of \(delay.short)"
             case .drop: "a dropped connection"
             }
-        let flaps = flapping.map { ", flapping every \($0.short)" } ?? ""
-        return "\(what) at \(stage?.rawValue ?? "the greeting") for \(Int(share * 100)) %\(flaps)"
+        let flaps = flapInterval.map { ", flapping every \($0.short)" } ?? ""
+        return "\(what) at \(stage?.rawValue ?? "the greeting") for \(Int(affectedFraction * 100)) %\(flaps)"
     }
 }
 
 extension Simulation {
     /// Applies the upstream's incident to this stage. Returns true if the incident answered the command or ended the connection.
-    func suffersIncident(at stage: Refusal.Stage?, _ link: Link) -> Bool {
-        guard let incident = upstreams[link.upstream].incident, incident.stage == stage, incident.isOn(at: clock),
-            random.chance(incident.share)
+    func applyIncident(at stage: Refusal.Stage?, _ link: Link) -> Bool {
+        guard let incident = upstreams[link.upstream].incident, incident.stage == stage, incident.isActive(at: clock),
+            random.chance(incident.affectedFraction)
         else { return false }
         switch incident.symptom {
         case .reply(let text):
@@ -82,7 +84,8 @@ extension Simulation {
             if text.code == 421 || stage == nil { hangUp(link) }
             return true
         case .delay(let delay):
-            link.lastToClient = max(link.lastToClient, min(max(link.lastToClient, clock) + delay, incident.ends))
+            link.lastArrivalAtClient = max(
+                link.lastArrivalAtClient, min(max(link.lastArrivalAtClient, clock) + delay, incident.ends))
             return false
         case .drop:
             if stage == .eod, let message = link.server.transaction?.message { unansweredByIncident.insert(message) }

@@ -15,7 +15,7 @@ package struct IncidentRun {
     private let interval: Duration
     private let senders: [String]
     private let domains: [String]
-    private let deadShare: Double
+    private let deadRecipientFraction: Double
     private var submitted: [(id: MessageID, at: Instant)] = []
 
     /// - Parameter refusals: The real replies from which the incident's reply text is drawn.
@@ -38,7 +38,7 @@ package struct IncidentRun {
             : volume < 0.1 ? .milliseconds(20) : random.pick([.minutes(1), .seconds(1), .milliseconds(200)])
         senders = (0..<random.pick([1, 1, 4, 50])).map { "app\($0)@sender\($0).example" }
         domains = random.chance(0.3) ? [random.pick(Self.domains)] : Self.domains
-        deadShare = random.chance(seed % 8 == 0 ? 1 : 0.3) ? 0.05 : 0
+        deadRecipientFraction = random.chance(seed % 8 == 0 ? 1 : 0.3) ? 0.05 : 0
         var configuration = Plan.configuration(upstreams: random.pick([2, 2, 3]), seed: seed)
         let names = configuration.upstreams.map(\.name)
         switch random.number(0...2) {
@@ -70,13 +70,13 @@ package struct IncidentRun {
         submitted = []
         simulation.upstreams[0].incident = incident
         simulation.upstreams[0].incident?.began = simulation.clock
-        if let incident { simulation.say("incident: \(incident)") }
+        if let incident { simulation.logTrace("incident: \(incident)") }
         send(for: min(length, Self.reportDeadline))
         if let incident, length >= Self.reportDeadline { checkReported(incident) }
         send(for: length - Self.reportDeadline)
         simulation.run(for: Self.deadline)
-        checkInTime(incident, delivered)
-        if let wrong = simulation.ejected.sorted().first(where: { incident == nil || $0 != "up1" }) {
+        checkDeliveredInTime(incident, delivered)
+        if let wrong = simulation.ejectedUpstreams.sorted().first(where: { incident == nil || $0 != "up1" }) {
             simulation.fail("\(wrong) is ejected without an incident")
         }
         simulation.upstreams[0].incident = nil
@@ -86,7 +86,7 @@ package struct IncidentRun {
     private mutating func send(for time: Duration) {
         let end = simulation.clock + time
         while simulation.clock < end, simulation.violation == nil {
-            let isDead = random.chance(deadShare)
+            let isDead = random.chance(deadRecipientFraction)
             let recipient = "\(isDead ? "dead" : "r")\(simulation.nextToken)@\(random.pick(domains))"
             let node = random.number(0...simulation.nodeCount - 1)
             if let id = simulation.send(from: random.pick(senders), to: [recipient], at: node), !isDead {
@@ -96,11 +96,11 @@ package struct IncidentRun {
         }
     }
 
-    private func checkInTime(_ incident: Incident?, _ delivered: [MessageID: Instant]) {
+    private func checkDeliveredInTime(_ incident: Incident?, _ delivered: [MessageID: Instant]) {
         let late = submitted.filter { id, at in
             delivered[id].map { $0 - at > Self.deadline } ?? true && !simulation.unansweredByIncident.contains(id)
         }
-        guard late.count * 100 > submitted.count, incident.map({ !isVerdict($0) }) ?? true else { return }
+        guard late.count * 100 > submitted.count, incident.map({ !isContentRejection($0) }) ?? true else { return }
         simulation.fail(
             "\(late.count) of \(submitted.count) messages, one every \(interval.short), are late; the first is "
                 + "\(late[0].id.short). Incident: \(incident?.description ?? "none")")
@@ -108,16 +108,18 @@ package struct IncidentRun {
 
     /// Whether the incident's mail must not all fail over: it is called forbidden, or spam while other mail is accepted.
     /// `RestraintRun` checks those.
-    private func isVerdict(_ incident: Incident) -> Bool {
+    private func isContentRejection(_ incident: Incident) -> Bool {
         guard case .reply(let reply) = incident.symptom, reply.isPermanent else { return false }
         let stage: Stage? = [.mail: .mail, .rcpt: .rcpt, .data: .data, .eod: .finalDot][incident.stage]
         let meaning = ReplyClassifier.standard.classify(reply, at: stage, provider: nil)
-        return meaning.against == .forbidden || meaning.namesSpam && (incident.share < 1 || incident.flapping != nil)
+        return meaning.attribution == .forbidden
+            || meaning.mentionsSpam && (incident.affectedFraction < 1 || incident.flapInterval != nil)
     }
 
     /// Checks that `status` reports an incident that fails or stalls at least half of a steady flow of mail.
     private func checkReported(_ incident: Incident) {
-        guard interval <= .milliseconds(200), incident.share >= 0.5, incident.flapping == nil, incident.stage != nil
+        guard interval <= .milliseconds(200), incident.affectedFraction >= 0.5, incident.flapInterval == nil,
+            incident.stage != nil
         else {
             return
         }

@@ -6,18 +6,18 @@ import SMTP
 
 /// What an upstream reports about one recipient that it has accepted.
 struct LateReport {
-    enum Fate: CaseIterable { case delivered, blocked, deferred, spam, missing }
+    enum DeliveryResult: CaseIterable { case delivered, blocked, deferred, spam, missing }
 
     let attempt: AttemptKey
     let address: [UInt8]
     let upstream: String
-    var fate: Fate
+    var fate: DeliveryResult
 }
 
 struct LateReports {
-    /// `unacknowledged` counts the reports that no node has acknowledged yet; `asked` holds those that a node is processing.
-    var unacknowledged = 0
-    var asked: [Ticket: LateReport] = [:]
+    /// `unacknowledgedCount` counts the reports that no node has acknowledged yet; `inFlight` holds those that a node is processing.
+    var unacknowledgedCount = 0
+    var inFlight: [Ticket: LateReport] = [:]
 }
 
 extension Plan {
@@ -26,7 +26,7 @@ extension Plan {
         for index in configuration.upstreams.indices {
             configuration.upstreams[index].feedback = UpstreamFeedback(.plain)
         }
-        configuration.keep.duration = isDense ? .seconds(20) : .minutes(10)
+        configuration.keep.duration = isMultiNode ? .seconds(20) : .minutes(10)
         configuration.keep.followsProviders = false
     }
 }
@@ -36,28 +36,32 @@ extension Simulation {
     private var reportDelay: Duration { (plan.configuration.keep.duration ?? .zero) / 10 }
 
     var areReportsSettled: Bool {
-        reports.unacknowledged == 0
+        reports.unacknowledgedCount == 0
             && oracle.messages.values.allSatisfy { message in
                 // If a wall clock stepped back, sent mail may be kept for longer.
-                !message.recipients.contains { $0.kept != nil } || isExempt(message) || hasStepped
+                !message.recipients.contains { $0.keptForResend != nil } || isExempt(message) || hasAnyClockStepped
             }
     }
 
     /// Exempts mail in damaged journals: a single node's salvage moves queued mail, but not mail kept for resending.
     private func isExempt(_ message: TrackedMessage) -> Bool {
         message.isDamaged
-            || message.journals.contains { chronicles[$0]?.isDamaged == true || chronicles[$0]?.isSetAside == true }
+            || message.journals.contains {
+                journalOracles[$0]?.isDamaged == true || journalOracles[$0]?.isSalvaged == true
+            }
     }
 
     func scheduleReports(on index: Int, _ attempt: AttemptKey, upstream: Upstream) {
         guard upstream.feedback != nil, let recipient = oracle.messages[attempt.message]?.recipients[index] else {
             return
         }
-        let fate = recipient.fates[upstream.name] ?? random.pick(LateReport.Fate.allCases + [.delivered, .blocked])
-        oracle.messages[attempt.message]?.recipients[index].fates[upstream.name] = fate
+        let fate =
+            recipient.resultsByUpstream[upstream.name]
+            ?? random.pick(LateReport.DeliveryResult.allCases + [.delivered, .blocked])
+        oracle.messages[attempt.message]?.recipients[index].resultsByUpstream[upstream.name] = fate
         guard fate != .missing else { return }
         for fate in [fate] + [fate, .deferred].filter({ _ in random.chance(0.3) }) {
-            reports.unacknowledged += 1
+            reports.unacknowledgedCount += 1
             let report = LateReport(attempt: attempt, address: recipient.address, upstream: upstream.name, fate: fate)
             let latest = random.pick([.microseconds(100), reportDelay, reportDelay, reportDelay * 15])
             scheduler.after(random.duration(.zero...latest)) { [unowned self] in post(report) }
@@ -67,14 +71,14 @@ extension Simulation {
     /// Gives the report to a replica of its journal, and repeats that until a node acknowledges it.
     private func post(_ report: LateReport) {
         let (id, journal) = (report.attempt.message, report.attempt.journal)
-        guard let message = oracle.messages[id], !isExempt(message), let chronicle = chronicles[journal],
+        guard let message = oracle.messages[id], !isExempt(message), let chronicle = journalOracles[journal],
             !chronicle.isRetired,
             let position = oracle.recipients(of: id, in: journal).firstIndex(of: report.address)
-        else { return reports.unacknowledged -= 1 }
-        let ticket = ticket()
-        reports.asked[ticket] = report
+        else { return reports.unacknowledgedCount -= 1 }
+        let ticket = makeTicket()
+        reports.inFlight[ticket] = report
         scheduler.after(reportDelay) { [unowned self] in
-            if reports.asked.removeValue(forKey: ticket) != nil { post(report) }
+            if reports.inFlight.removeValue(forKey: ticket) != nil { post(report) }
         }
         let holders = live.filter {
             $0.node?.committedJournals.contains { $0.journal == journal && $0.committed > 0 } == true
@@ -89,8 +93,8 @@ extension Simulation {
     }
 
     func reportAnswered(_ ticket: Ticket, _ verdict: KeptVerdict) {
-        guard verdict != .tryAgain, let report = reports.asked.removeValue(forKey: ticket) else { return }
-        reports.unacknowledged -= 1
+        guard verdict != .tryAgain, let report = reports.inFlight.removeValue(forKey: ticket) else { return }
+        reports.unacknowledgedCount -= 1
         guard let message = oracle.messages[report.attempt.message], !isExempt(message),
             let index = message.index(of: report.address)
         else { return }
@@ -101,7 +105,7 @@ extension Simulation {
             }
         } else if report.fate == .blocked {
             oracle.messages[message.id]?.recipients[index].bouncedAttempts.append(report.attempt)
-            if recipient.kept?.attempt == report.attempt, !oracle.isUncertain(report.attempt) {
+            if recipient.keptForResend?.attempt == report.attempt, !oracle.isUncertain(report.attempt) {
                 fail("I15: \(name) is blocked and kept, but not resent")
             }
         }
@@ -109,13 +113,14 @@ extension Simulation {
 
     /// Checks a newly written frame against invariant 15.
     func checkKeptMail(_ record: Record, in journal: JournalID, _ machine: Machine) {
-        guard plan.configuration.upstreams.contains(where: \.isConfirmed), let id = record.message,
-            let message = oracle.messages[id], !isExempt(message), !isStale(machine, journal)
+        guard plan.configuration.upstreams.contains(where: \.reportsDeliveryStatus), let id = record.message,
+            let message = oracle.messages[id], !isExempt(message), !isStaleOwner(machine, journal)
         else { return }
         switch record {
         case .outcome(let outcome):
             let attempt = AttemptKey(journal: journal, message: id, number: outcome.attempt)
-            for index in oracle.positions(outcome.results.filter(\.isKept).map(\.recipient), of: id, in: journal)
+            for index in oracle.positions(
+                outcome.results.filter(\.isKeptForResend).map(\.recipient), of: id, in: journal)
             where message.recipients[index].bouncedAttempts.contains(attempt) && !oracle.isUncertain(attempt) {
                 fail("I15: a block of \(id) overtook its outcome, and was not acted on")
             }
@@ -127,7 +132,7 @@ extension Simulation {
         case .resend(let command, let upstream):
             totals.resent += 1
             for index in oracle.positions(command.recipients, of: id, in: journal) {
-                if message.recipients[index].fates[upstream] != .blocked {
+                if message.recipients[index].resultsByUpstream[upstream] != .blocked {
                     fail("I15: \(id) is resent without a block")
                 }
                 if message.recipients[index].resentFrom.contains(upstream) { fail("I15: \(id) is resent twice") }
@@ -143,12 +148,12 @@ extension Simulation {
     private func checkDiscard(
         _ command: CommandRecord, _ recipient: TrackedMessage.Recipient, of message: TrackedMessage, _ machine: Machine
     ) {
-        guard let kept = recipient.kept, let accepted = message.accepted, !hasStepped else { return }
+        guard let kept = recipient.keptForResend, let accepted = message.accepted, !hasAnyClockStepped else { return }
         let settings = machine.configuration
         if command.reason == "time limit", command.time - kept.since < settings.keep.duration ?? .zero {
             fail("I15: \(message.id) is discarded before its time")
         }
-        if command.reason == FeedbackKind.bounced.rawValue, recipient.fates[kept.upstream] == .blocked,
+        if command.reason == FeedbackKind.bounced.rawValue, recipient.resultsByUpstream[kept.upstream] == .blocked,
             command.time - accepted < settings.lifetime, settings.upstreams == plan.configuration.upstreams
         {
             fail("I15: \(message.id) is blocked, and is discarded instead of resent")

@@ -21,7 +21,7 @@ final class Link {
     let target: DirectTarget?
     /// With direct delivery, the MX host that has accepted the connection.
     var host: String?
-    let process: Int
+    let processNumber: Int
     var session: ClientSession
     var server = ServerDialogue()
     var isOpen = true
@@ -29,16 +29,16 @@ final class Link {
     /// Whether the node has closed the connection, or has been told that it ended.
     var isKnownEnded = false
     var transactions: [UInt64: Transaction] = [:]
-    var epochs: [UInt64: UInt64] = [:]
-    var permitted: Set<UInt64> = []
+    var epochsByTransaction: [UInt64: UInt64] = [:]
+    var committedTransactions: Set<UInt64> = []
     var contentSent: Set<UInt64> = []
     /// The transactions that the node has aborted.
-    var interrupted: Set<UInt64> = []
+    var abortedTransactions: Set<UInt64> = []
     /// The latest arrival time in each direction, which keeps the data in order.
-    var lastToServer = Instant(nanoseconds: 0)
-    var lastToClient = Instant(nanoseconds: 0)
+    var lastArrivalAtServer = Instant(nanoseconds: 0)
+    var lastArrivalAtClient = Instant(nanoseconds: 0)
     /// The number of the current timeout. Timers with an earlier number are ignored.
-    var deadline = 0
+    var timeoutGeneration = 0
 
     init(id: ConnectionID, machine: Machine, upstream: Int, target: DirectTarget?, session: consuming ClientSession) {
         self.id = id
@@ -46,14 +46,14 @@ final class Link {
         self.upstream = upstream
         self.target = target
         self.session = session
-        process = machine.process
+        processNumber = machine.processNumber
     }
 
     var key: LinkID { LinkID(machine: machine.index, connection: id) }
     var source: String? { target?.sources.first }
     var name: String { "\(machine.name) connection \(id.number)" }
     /// Whether the client's end is open, and the process that opened it still runs.
-    var isAlive: Bool { isOpen && machine.process == process && machine.node != nil }
+    var isAlive: Bool { isOpen && machine.processNumber == processNumber && machine.node != nil }
 }
 
 /// Drives a `ClientSession` as the product's `UpstreamConnection` does.
@@ -78,21 +78,27 @@ extension Simulation {
             fail("a connection to \(name) for \(target?.domain ?? "no domain")")
         }
         if let (wait, failure) = barrierFailure(link) {
-            return later(wait, link) { [unowned self] in failConnect(link, failure) }
+            return scheduleAfter(wait, link) { [unowned self] in failConnect(link, failure) }
         }
         if let target, let failure = domainFailure(target.domain, index) {
-            return later(wire() + wire(), link) { [unowned self] in failConnect(link, failure) }
+            return scheduleAfter(randomUpstreamLatency() + randomUpstreamLatency(), link) { [unowned self] in
+                failConnect(link, failure)
+            }
         }
-        if strikes(.refuseConnect, index) {
-            return later(wire() + wire(), link) { [unowned self] in failConnect(link, "connection refused") }
+        if rollUpstreamFault(.refuseConnect, index) {
+            return scheduleAfter(randomUpstreamLatency() + randomUpstreamLatency(), link) { [unowned self] in
+                failConnect(link, "connection refused")
+            }
         }
-        if strikes(.hangConnect, index) {
-            return later(settings.timeouts.connect, link) { [unowned self] in failConnect(link, "no answer in time") }
+        if rollUpstreamFault(.hangConnect, index) {
+            return scheduleAfter(settings.timeouts.connect, link) { [unowned self] in
+                failConnect(link, "no answer in time")
+            }
         }
         let timeouts = settings.timeouts.connect * chooseHost(for: link)
-        later(timeouts + wire() + wire(), link) { [unowned self] in
+        scheduleAfter(timeouts + randomUpstreamLatency() + randomUpstreamLatency(), link) { [unowned self] in
             if target != nil, link.host == nil { return failConnect(link, "no answer in time") }
-            act(link) { session, actions in session.start(&actions) }
+            driveSession(link) { session, actions in session.start(&actions) }
             greet(link)
         }
     }
@@ -104,26 +110,28 @@ extension Simulation {
     private func failConnect(_ link: Link, _ failure: UpstreamFailure) {
         if link.target != nil { return failConnect(link, DomainFailure(failure, remote: link.host ?? "mx")) }
         guard link.isOpen else { return }
-        forget(link)
+        removeLink(link)
         if failure.stage == .connect { upstreams[link.upstream].unreachableFrom.insert(link.machine.index) }
         feed(link.machine, .connectionFailed(link.id, failure))
     }
 
     private func failConnect(_ link: Link, _ failure: DomainFailure) {
         guard link.isOpen else { return }
-        forget(link)
+        removeLink(link)
         if failure.isSilent { upstreams[link.upstream].unreachableFrom.insert(link.machine.index) }
         feed(link.machine, .domainFailed(link.id, failure))
     }
 
     /// Injects a failure of direct delivery: the domain does not exist, or its hosts do not answer.
     private func domainFailure(_ domain: String, _ upstream: Int) -> DomainFailure? {
-        if strikes(.recipientPermanent, upstream) {
-            upstreams[upstream].everUnknown.insert(domain)
+        if rollUpstreamFault(.recipientPermanent, upstream) {
+            upstreams[upstream].domainsReportedNonexistent.insert(domain)
             return DomainFailure(Reply(550, 5, 1, 2, "there is no domain \(domain)"))
         }
-        let isUnreachable = upstreams[upstream].unreachable[domain] != nil
-        guard isUnreachable || domain == "d0.example.net" && strikes(.domainDown, upstream) else { return nil }
+        let isUnreachable = upstreams[upstream].unreachableDomainDelays[domain] != nil
+        guard isUnreachable || domain == "d0.example.net" && rollUpstreamFault(.domainDown, upstream) else {
+            return nil
+        }
         return DomainFailure(Reply(451, 4, 4, 1, "no answer from its hosts"), isSilent: true)
     }
 
@@ -136,50 +144,50 @@ extension Simulation {
         checkTransaction(transaction, link)
         guard violation == nil else { return }
         link.transactions[transaction.request.id] = transaction
-        link.epochs[transaction.request.id] = machine.node?.owner(of: transaction.content.journal)?.epoch
-        act(link) { session, actions in session.handle(.begin(transaction.request), &actions) }
+        link.epochsByTransaction[transaction.request.id] = machine.node?.owner(of: transaction.content.journal)?.epoch
+        driveSession(link) { session, actions in session.handle(.begin(transaction.request), &actions) }
     }
 
     func attemptCommitted(_ id: ConnectionID, _ transaction: UInt64, _ machine: Machine) {
         guard let link = links[LinkID(machine: machine.index, connection: id)] else { return }
-        link.permitted.insert(transaction)
+        link.committedTransactions.insert(transaction)
         finishIfReady(link, transaction)
     }
 
     /// Once the content is sent and the attempt committed, asks the node whether to send the final dot, as the product
     /// does.
     private func finishIfReady(_ link: Link, _ transaction: UInt64) {
-        guard link.permitted.contains(transaction), link.contentSent.contains(transaction), link.isAlive
+        guard link.committedTransactions.contains(transaction), link.contentSent.contains(transaction), link.isAlive
         else { return }
         let now = link.machine.now(scheduler.now)
         let may = link.machine.node?.permitsFinalDot(transaction: transaction, at: now) == true
-        act(link) { session, actions in
+        driveSession(link) { session, actions in
             session.handle(may ? .permitFinalDot(transaction) : .refuseFinalDot(transaction), &actions)
         }
     }
 
     func interrupt(_ id: ConnectionID, _ transaction: UInt64, _ machine: Machine) {
         guard let link = links[LinkID(machine: machine.index, connection: id)] else { return }
-        if !link.contentSent.contains(transaction) { link.interrupted.insert(transaction) }
-        act(link) { session, actions in session.handle(.refuseFinalDot(transaction), &actions) }
+        if !link.contentSent.contains(transaction) { link.abortedTransactions.insert(transaction) }
+        driveSession(link) { session, actions in session.handle(.refuseFinalDot(transaction), &actions) }
     }
 
     func close(_ id: ConnectionID, _ machine: Machine) {
         guard let link = links[LinkID(machine: machine.index, connection: id)] else { return }
         link.isKnownEnded = true
-        if !link.isReady { return forget(link) }
-        act(link) { session, actions in session.handle(.quit, &actions) }
+        if !link.isReady { return removeLink(link) }
+        driveSession(link) { session, actions in session.handle(.quit, &actions) }
     }
 
     /// Ends a connection whose process died. Data in flight to the upstream may or may not still arrive.
-    func cutByDeath(_ id: LinkID) {
+    func closeAfterProcessDeath(_ id: LinkID) {
         guard let link = links.removeValue(forKey: id) else { return }
         link.isOpen = false
         upstreams[link.upstream].connections.remove(id)
-        if random.chance(0.3) { link.server.phase = .over } else { send(.end, link) }
+        if random.chance(0.3) { link.server.phase = .closed } else { send(.end, link) }
     }
 
-    private func forget(_ link: Link) {
+    private func removeLink(_ link: Link) {
         guard link.isOpen else { return }
         link.isOpen = false
         links[link.key] = nil
@@ -189,7 +197,7 @@ extension Simulation {
 
     // MARK: The session's actions
 
-    func act(_ link: Link, _ body: (inout ClientSession, inout [ClientSession.Action]) -> Void) {
+    func driveSession(_ link: Link, _ body: (inout ClientSession, inout [ClientSession.Action]) -> Void) {
         guard link.isAlive, violation == nil else { return }
         var actions: [ClientSession.Action] = []
         body(&link.session, &actions)
@@ -212,9 +220,12 @@ extension Simulation {
             let isChunk = link.session.sendsChunks
             send(isChunk ? .chunk(content, transaction) : .content(content, transaction), link)
             // Sending the content takes longer on a slow network.
-            later(random.duration(.zero...max(.milliseconds(2), plan.wire.upperBound)), link) { [unowned self] in
+            scheduleAfter(random.duration(.zero...max(.milliseconds(2), plan.upstreamLatency.upperBound)), link) {
+                [unowned self] in
                 link.contentSent.insert(id)
-                act(link) { session, actions in session.handle(.contentSent(id, chunks: isChunk ? 1 : 0), &actions) }
+                driveSession(link) { session, actions in
+                    session.handle(.contentSent(id, chunks: isChunk ? 1 : 0), &actions)
+                }
                 finishIfReady(link, id)
             }
         case .writeDot(let id):
@@ -233,7 +244,7 @@ extension Simulation {
                 .connected(
                     link.id, capabilities, remote: "\(link.host ?? name + ".example")[192.0.2.1]:25", tls: "",
                     ConnectionFacts(isVerified: capabilities.requireTLS)))
-        case .wait(let kind): arm(link, kind)
+        case .wait(let kind): armTimeout(link, kind)
         case .finished(let result):
             link.transactions[result.id] = nil
             if !result.connectionUsable { link.isKnownEnded = true }
@@ -248,27 +259,27 @@ extension Simulation {
         case .close:
             if !link.isKnownEnded { feed(link.machine, .connectionClosed(link.id)) }
             link.isKnownEnded = true
-            forget(link)
+            removeLink(link)
         }
     }
 
-    private func arm(_ link: Link, _ kind: ClientSession.Deadline) {
-        link.deadline += 1
-        let mine = link.deadline
+    private func armTimeout(_ link: Link, _ kind: ClientSession.Deadline) {
+        link.timeoutGeneration += 1
+        let mine = link.timeoutGeneration
         guard let limit = upstreams[link.upstream].settings.timeouts.limit(kind) else { return }
-        later(limit, link) { [unowned self] in
-            guard link.deadline == mine else { return }
-            say("\(link.name): no answer within \(limit)")
-            act(link) { session, actions in session.handle(.timedOut, &actions) }
+        scheduleAfter(limit, link) { [unowned self] in
+            guard link.timeoutGeneration == mine else { return }
+            logTrace("\(link.name): no answer within \(limit)")
+            driveSession(link) { session, actions in session.handle(.timedOut, &actions) }
         }
     }
 
     // MARK: The wire
 
-    func wire() -> Duration { random.duration(acrossOrdersOf: plan.wire) }
+    func randomUpstreamLatency() -> Duration { random.duration(acrossOrdersOf: plan.upstreamLatency) }
 
     /// Runs `body` after `wait`, unless the process or the connection has ended by then.
-    func later(_ wait: Duration, _ link: Link, _ body: @escaping () -> Void) {
+    func scheduleAfter(_ wait: Duration, _ link: Link, _ body: @escaping () -> Void) {
         scheduler.after(wait) { [unowned self] in whenAlive(link, body) }
     }
 
@@ -279,38 +290,40 @@ extension Simulation {
     }
 
     func send(_ item: ToServer, _ link: Link) {
-        let arrival = max(scheduler.now + wire(), link.lastToServer)
-        link.lastToServer = arrival
-        scheduler.at(arrival) { [unowned self] in arrive(item, link) }
+        let arrival = max(scheduler.now + randomUpstreamLatency(), link.lastArrivalAtServer)
+        link.lastArrivalAtServer = arrival
+        scheduler.at(arrival) { [unowned self] in receiveAtServer(item, link) }
     }
 
     func reply(_ reply: Reply, _ link: Link, after work: Duration = .zero) {
-        let arrival = max(scheduler.now + work + wire(), link.lastToClient)
-        link.lastToClient = arrival
+        let arrival = max(scheduler.now + work + randomUpstreamLatency(), link.lastArrivalAtClient)
+        link.lastArrivalAtClient = arrival
         scheduler.at(arrival) { [unowned self] in
             whenAlive(link) { [unowned self] in
-                if barrier(link) == .blackHole { return swallow(link) }
-                say("\(link.name) ⇐ \(reply)")
-                act(link) { session, actions in session.handle(.reply(reply), &actions) }
+                if barrier(link) == .blackHole { return dropPacket(link) }
+                logTrace("\(link.name) ⇐ \(reply)")
+                driveSession(link) { session, actions in session.handle(.reply(reply), &actions) }
             }
         }
     }
 
     /// Closes the connection from the upstream's end.
     func hangUp(_ link: Link) {
-        link.server.phase = .over
-        let arrival = max(scheduler.now + wire(), link.lastToClient)
-        link.lastToClient = arrival
+        link.server.phase = .closed
+        let arrival = max(scheduler.now + randomUpstreamLatency(), link.lastArrivalAtClient)
+        link.lastArrivalAtClient = arrival
         scheduler.at(arrival) { [unowned self] in
             whenAlive(link) { [unowned self] in
-                say("\(link.name) is closed by the upstream")
-                act(link) { session, actions in session.handle(.connectionEnded("closed by the upstream"), &actions) }
+                logTrace("\(link.name) is closed by the upstream")
+                driveSession(link) { session, actions in
+                    session.handle(.connectionEnded("closed by the upstream"), &actions)
+                }
             }
         }
     }
 
     /// Decides at random, by the upstream's current fault probabilities, whether this fault occurs now. Counts it if so.
-    func strikes(_ fault: Fault, _ upstream: Int) -> Bool {
+    func rollUpstreamFault(_ fault: Fault, _ upstream: Int) -> Bool {
         guard let probability = upstreams[upstream].faultProfile.faults[fault], random.chance(probability) else {
             return false
         }

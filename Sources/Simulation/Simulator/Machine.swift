@@ -26,13 +26,13 @@ final class Machine {
     /// The wall clock's offset from true time.
     var wallOffset: Duration
     /// Whether the wall clock has stepped, by any amount, while the current process ran.
-    var hasStepped = false
+    var hasClockStepped = false
     /// When the wall clock last stepped by more than a minute.
-    var lastStep: Instant?
+    var lastClockStep: Instant?
 
     var disk: SimulatedDisk
     /// A disk that was removed from the machine with its contents intact, and may be put back.
-    var shelved: SimulatedDisk?
+    var formerDisk: SimulatedDisk?
 
     /// `crashFile` holds the crashes that no majority has recorded yet; `crashCount` counts all crashes.
     var crashFile: [Crash] = []
@@ -41,24 +41,24 @@ final class Machine {
     var node: Node?
     var configuration: NodeConfiguration
     /// The number of the current process. Actions that were scheduled for an earlier one are dropped.
-    var process = 0
+    var processNumber = 0
     var incarnation: UInt64 = 0
     /// The tickets of the upstream reports (`LateReport`) that the node is processing.
     var reportTickets: Set<Ticket> = []
     /// The cluster versions that the installed build can read. A change takes effect at the next start.
-    var build = VersionGate.readable
+    var installedBuildVersions = VersionGate.readable
     /// The cluster versions that the running build can read.
-    var readable: ClosedRange<UInt32> { configuration.versions.readable }
+    var readableVersions: ClosedRange<UInt32> { configuration.versions.readable }
     /// The range of cluster versions in the process's `Hello`.
-    var spoken = VersionGate.readable
+    var advertisedVersions = VersionGate.readable
     var isDraining = false
     /// An operator has asked for a drain, which begins when the clients have left.
     var isWaitingForClients = false
     /// A machine without power does not even refuse connections.
     var hasPower = true
-    /// Whether the process is stopped as by SIGSTOP. Its actions then collect in `waiting`.
+    /// Whether the process is stopped as by SIGSTOP. Its actions then collect in `deferredActions`.
     private(set) var isPaused = false
-    private var waiting: [() -> Void] = []
+    private var deferredActions: [() -> Void] = []
 
     var peers: [Int: Peer] = [:]
     var inbox: [NodeEvent] = []
@@ -67,11 +67,11 @@ final class Machine {
     var lastContentRead: Instant?
     var isDiskScheduled = false
     var nextTick: Instant?
-    /// The start of the period in which `ticksNow` counts ticks, to detect a busy loop.
-    var ticksSince = Instant(nanoseconds: 0)
-    var ticksNow = 0
+    /// The start of the period in which `ticksInWindow` counts ticks, to detect a busy loop.
+    var tickWindowStart = Instant(nanoseconds: 0)
+    var ticksInWindow = 0
     /// The maximum duration of a normal sync.
-    var slowestSync = Duration.milliseconds(10)
+    var maximumSyncTime = Duration.milliseconds(10)
     /// An extra delay for every sync.
     var syncDelay = Duration.zero
     /// No sync ends before this time.
@@ -80,11 +80,11 @@ final class Machine {
     var commands: [Ticket: Command] = [:]
     var recordTickets: [Ticket: String] = [:]
     var producerTickets: Set<Ticket> = []
-    var streamDurable: [StreamID: UInt64] = [:]
-    var lateOutcomes: [LatePlace: LateOutcome] = [:]
+    var durableBytesByStream: [StreamID: UInt64] = [:]
+    var lateOutcomes: [LateOutcomeKey: LateOutcome] = [:]
     /// The epoch in which this process last began a transaction for each message.
-    var begun: [MessageID: UInt64] = [:]
-    var heardReleases: Set<JournalEpoch> = []
+    var lastTransactionEpochs: [MessageID: UInt64] = [:]
+    var receivedReleases: Set<JournalEpoch> = []
 
     init(index: Int, disk: SimulatedDisk, clockStart: Int64, clockRate: Double, configuration: NodeConfiguration) {
         self.index = index
@@ -98,7 +98,7 @@ final class Machine {
 
     var replica: ReplicaID { ReplicaID(node: name, disk: disk.id) }
     /// Identifies the current process as a journal's owner.
-    var asOwner: Chronicle.Owner { Chronicle.Owner(node: name, process: process) }
+    var asOwner: JournalOracle.Owner { JournalOracle.Owner(node: name, process: processNumber) }
     var isUp: Bool { node != nil }
     /// Whether the process runs and is not paused.
     var isLive: Bool { node != nil && !isPaused }
@@ -106,7 +106,7 @@ final class Machine {
     /// Queries the node in place, if one runs. Use it in every step instead of `node?.…`, which would copy the whole
     /// node.
     @inline(__always)
-    func borrow<Answer>(_ ask: (inout Node) -> Answer) -> Answer? { node?.answer(ask) }
+    func withNode<Answer>(_ ask: (inout Node) -> Answer) -> Answer? { node?.accessInPlace(ask) }
 
     /// The readings of the machine's clocks at this true time.
     func now(_ time: Instant) -> Now {
@@ -126,7 +126,7 @@ final class Machine {
 
     /// Runs `body` now, or when the paused process resumes.
     func whenLive(_ body: @escaping () -> Void) {
-        if isPaused { waiting.append(body) } else { body() }
+        if isPaused { deferredActions.append(body) } else { body() }
     }
 
     func pause() { isPaused = true }
@@ -134,36 +134,36 @@ final class Machine {
     /// Resumes the process, and runs the actions that waited, in order.
     func resume() {
         isPaused = false
-        let bodies = waiting
-        waiting = []
+        let bodies = deferredActions
+        deferredActions = []
         for body in bodies {
-            if isPaused { waiting.append(body) } else { body() }
+            if isPaused { deferredActions.append(body) } else { body() }
         }
     }
 
     /// Discards the process and everything in its memory.
-    func forget() {
+    func discardProcessState() {
         node = nil
         isPaused = false
-        waiting.removeAll()
+        deferredActions.removeAll()
         inbox.removeAll()
         submissions.removeAll()
         commands.removeAll()
         recordTickets.removeAll()
         producerTickets.removeAll()
-        streamDurable.removeAll()
+        durableBytesByStream.removeAll()
         lateOutcomes.removeAll()
-        begun.removeAll()
-        heardReleases.removeAll()
+        lastTransactionEpochs.removeAll()
+        receivedReleases.removeAll()
         isDiskScheduled = false
         isDraining = false
         nextTick = nil
-        hasStepped = false
-        lastStep = nil
+        hasClockStepped = false
+        lastClockStep = nil
     }
 }
 
-struct LatePlace: Hashable {
+struct LateOutcomeKey: Hashable {
     var journal: JournalID
     var message: MessageID
     var recipient: UInt32
@@ -172,5 +172,5 @@ struct LatePlace: Hashable {
 extension Node {
     /// `mutating` makes Swift access the node in place instead of copying it.
     @inline(__always)
-    fileprivate mutating func answer<Answer>(_ ask: (inout Node) -> Answer) -> Answer { ask(&self) }
+    fileprivate mutating func accessInPlace<Answer>(_ ask: (inout Node) -> Answer) -> Answer { ask(&self) }
 }

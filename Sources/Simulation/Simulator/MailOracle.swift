@@ -21,14 +21,14 @@ struct TrackedMessage {
         case notice(of: MessageID)
     }
 
-    enum Final: String { case delivered, failed, expired, cancelled }
+    enum FinalState: String { case delivered, failed, expired, cancelled }
 
     struct Delivery {
         var attempt: AttemptKey
         var upstream: String
         var at: Instant
         /// Whether the upstream supports DSN, and so sends any further reports to the sender itself.
-        var isReportedOn = false
+        var upstreamSupportsDSN = false
     }
 
     struct Recipient {
@@ -38,26 +38,26 @@ struct TrackedMessage {
         /// Whether an upstream rejected this recipient, or the whole message, with a 5xx reply.
         var isRefused = false
         /// The recipient's final state according to committed frames; nil while it is unfinished.
-        var final: Final?
+        var final: FinalState?
         /// When the outcome of its delivery was committed, which can be long after the upstream accepted it.
-        var leftAt: Instant?
+        var deliveryCommittedAt: Instant?
         var isHeld = false
         /// Whether a committed `uncertain` frame names it.
-        var isMarked = false
+        var isMarkedUncertain = false
         var cancelAsked = false
         var bounceAsked = false
         var tries: UInt32 = 0
         /// The last deferral by an upstream or a domain.
         var deferral: (upstream: String, reply: Reply, isGreylisting: Bool, isFailover: Bool)?
         /// The actual delivery result at each upstream that sends feedback, by upstream name.
-        var fates: [String: LateReport.Fate] = [:]
-        var kept: (attempt: AttemptKey, upstream: String, since: WallTime)?
+        var resultsByUpstream: [String: LateReport.DeliveryResult] = [:]
+        var keptForResend: (attempt: AttemptKey, upstream: String, since: WallTime)?
         var resentFrom: Set<String> = []
         /// The attempts that were reported as blocked, and that a node treated as bounced instead of resending.
         var bouncedAttempts: [AttemptKey] = []
 
         /// Whether the recipient is finished for certain. A kept recipient that was blocked may have an uncommitted `resend` frame.
-        var isSettled: Bool { final != nil && kept.map { fates[$0.upstream] != .blocked } ?? true }
+        var isSettled: Bool { final != nil && keptForResend.map { resultsByUpstream[$0.upstream] != .blocked } ?? true }
     }
 
     let id: MessageID
@@ -75,21 +75,21 @@ struct TrackedMessage {
     var accepted: WallTime?
     var acceptEpoch: UInt64 = 0
     /// The newest frame about the message, and whether that frame is committed.
-    var newest: FrameKey?
+    var newestFrame: FrameKey?
     var isNewestCommitted = true
     var attempts: [AttemptKey] = []
     /// Whether any try has ended, even one that failed because the domain was unreachable.
     var wasTried = false
     var wasListed = false
     /// Whether it was submitted under a cluster version that has `uncertain` frames.
-    var canBeMarked = false
+    var canBeMarkedUncertain = false
     /// Whether bits in one of the message's frames were flipped, so that it may be lost or delivered twice.
     var isDamaged = false
     /// Whether the operator released the message, which permits resending it to uncertain recipients.
     var wasReleased = false
     /// Whether the operator asked for a retry, even if the command had no effect.
     var retryAsked = false
-    private let indices: [[UInt8]: Int]
+    private let recipientIndexByAddress: [[UInt8]: Int]
 
     init(
         id: MessageID, reversePath: [UInt8]?, recipients: [[UInt8]], content: [UInt8], isEightBit: Bool = false,
@@ -103,17 +103,17 @@ struct TrackedMessage {
         self.options = options
         self.submitted = submitted
         self.recipients = recipients.map { Recipient(address: $0) }
-        indices = Dictionary(zip(recipients, recipients.indices)) { first, _ in first }
+        recipientIndexByAddress = Dictionary(zip(recipients, recipients.indices)) { first, _ in first }
     }
 
     var isNotice: Bool { if case .notice = answer { true } else { false } }
     /// Whether Baton is responsible for the message: its client got a 250, or it is a report in a committed frame.
-    var isPromised: Bool { answer == .queued || (isNotice && !journals.isEmpty) }
+    var isDeliveryOwed: Bool { answer == .queued || (isNotice && !journals.isEmpty) }
     var isFinished: Bool { recipients.allSatisfy { $0.final != nil } }
     var isPending: Bool { recipients.contains { $0.final == nil && !$0.isHeld } }
     var isHeld: Bool { recipients.contains { $0.final == nil && $0.isHeld } }
 
-    func index(of address: [UInt8]) -> Int? { indices[address] }
+    func index(of address: [UInt8]) -> Int? { recipientIndexByAddress[address] }
 }
 
 /// Identifies a frame. An epoch has one owner, which writes each offset of the journal once.
@@ -132,32 +132,34 @@ struct MailOracle {
         var epoch: UInt64
     }
 
-    private(set) var order: [MessageID] = []
+    private(set) var messageIDsInOrder: [MessageID] = []
     var messages: [MessageID: TrackedMessage] = [:]
     /// The byte range and messages of each committed frame. It shows which messages a bit flip in a journal's only copy affects.
-    var places: [JournalID: [(offset: UInt64, end: UInt64, messages: [MessageID])]] = [:]
+    var committedFrameRanges: [JournalID: [(offset: UInt64, end: UInt64, messages: [MessageID])]] = [:]
     var attempts: [AttemptKey: Attempt] = [:]
     /// The attempts without a committed outcome.
-    var open: Set<AttemptKey> = []
+    var openAttempts: Set<AttemptKey> = []
     var unanswered: Set<AttemptKey> = []
     /// The attempts that were open when their journal changed owner.
     var orphaned: Set<AttemptKey> = []
-    /// Operator commands, identified by their unique reasons. `carriedOut` holds those committed, and `refused` those refused.
-    var carriedOut: Set<String> = []
-    var refused: Set<String> = []
+    /// Operator commands, identified by their unique reasons. `committedCommands` holds those committed, and `refused` those refused.
+    var committedCommands: Set<String> = []
+    var refusedCommands: Set<String> = []
     /// The recipient list of each accept, by journal. It resolves the recipient indices of later frames.
-    var indices: [JournalID: [MessageID: [[UInt8]]]] = [:]
-    /// The unfinished messages that Baton is responsible for (`isPromised`).
-    var unfinished: [MessageID] { order.filter { messages[$0].map { $0.isPromised && !$0.isFinished } ?? false } }
+    var recipientsByJournal: [JournalID: [MessageID: [[UInt8]]]] = [:]
+    /// The unfinished messages that Baton is responsible for (`isDeliveryOwed`).
+    var unfinished: [MessageID] {
+        messageIDsInOrder.filter { messages[$0].map { $0.isDeliveryOwed && !$0.isFinished } ?? false }
+    }
 
     mutating func add(_ message: TrackedMessage) {
         guard messages[message.id] == nil else { return }
         messages[message.id] = message
-        order.append(message.id)
+        messageIDsInOrder.append(message.id)
     }
 
     func recipients(of message: MessageID, in journal: JournalID) -> [[UInt8]] {
-        indices[journal]?[message] ?? messages[message]?.recipients.map(\.address) ?? []
+        recipientsByJournal[journal]?[message] ?? messages[message]?.recipients.map(\.address) ?? []
     }
 
     /// Translates a frame's recipient numbers to positions in the tracked message.
@@ -170,16 +172,18 @@ struct MailOracle {
     func isUncertain(_ attempt: AttemptKey) -> Bool { orphaned.contains(attempt) || unanswered.contains(attempt) }
 
     /// Marks the messages of the frame at this offset as damaged, and returns them.
-    mutating func damage(_ journal: JournalID, at offset: Int) -> [MessageID] {
-        let hit = places[journal]?.filter { Int($0.offset) <= offset && offset < Int($0.end) }.flatMap(\.messages) ?? []
+    mutating func markDamaged(_ journal: JournalID, at offset: Int) -> [MessageID] {
+        let hit =
+            committedFrameRanges[journal]?.filter { Int($0.offset) <= offset && offset < Int($0.end) }.flatMap(
+                \.messages) ?? []
         for id in hit { messages[id]?.isDamaged = true }
         return hit
     }
 
     /// Records that a frame about these messages was written, but is not yet committed.
-    mutating func written(_ key: FrameKey, about ids: [MessageID]) {
+    mutating func recordUncommittedFrame(_ key: FrameKey, about ids: [MessageID]) {
         for id in ids {
-            messages[id]?.newest = key
+            messages[id]?.newestFrame = key
             messages[id]?.isNewestCommitted = false
         }
     }
@@ -189,9 +193,9 @@ struct MailOracle {
 extension MailOracle {
     mutating func apply(_ record: Record, _ frame: FrameKey, end: UInt64, at time: Instant) {
         let journal = frame.journal
-        for id in record.messages where messages[id]?.newest == frame { messages[id]?.isNewestCommitted = true }
-        places[journal, default: []].append((frame.offset, end, record.messages))
-        if let reason = record.reason { carriedOut.insert(reason) }
+        for id in record.messages where messages[id]?.newestFrame == frame { messages[id]?.isNewestCommitted = true }
+        committedFrameRanges[journal, default: []].append((frame.offset, end, record.messages))
+        if let reason = record.reason { committedCommands.insert(reason) }
         switch record {
         case .accept(let accept): applyAccept(accept, frame)
         case .attempt(let attempt):
@@ -200,25 +204,27 @@ extension MailOracle {
             let named = attempt.recipients.compactMap { Int($0) < all.count ? all[Int($0)] : nil }
             attempts[key] = Attempt(recipients: named, pending: named, epoch: frame.epoch)
             messages[attempt.message]?.attempts.append(key)
-            open.insert(key)
+            openAttempts.insert(key)
         case .outcome(let outcome): applyOutcome(outcome, frame, at: time)
         case .uncertain(let command):
             let all = Array(messages[command.message]?.recipients.indices ?? 0..<0)
             let named = positions(command.recipients, of: command.message, in: journal)
-            for index in named.isEmpty ? all : named { messages[command.message]?.recipients[index].isMarked = true }
-        case .takeover: orphaned.formUnion(open.filter { $0.journal == journal })
+            for index in named.isEmpty ? all : named {
+                messages[command.message]?.recipients[index].isMarkedUncertain = true
+            }
+        case .takeover: orphaned.formUnion(openAttempts.filter { $0.journal == journal })
         case .cancel(let command):
-            each(command, in: journal) { if $0.final == nil { $0.final = .cancelled } }
-        case .hold(let command): each(command, in: journal) { $0.isHeld = true }
-        case .release(let command): each(command, in: journal) { $0.isHeld = false }
+            updateRecipients(command, in: journal) { if $0.final == nil { $0.final = .cancelled } }
+        case .hold(let command): updateRecipients(command, in: journal) { $0.isHeld = true }
+        case .release(let command): updateRecipients(command, in: journal) { $0.isHeld = false }
         case .discard(let command):
             for index in positions(command.recipients, of: command.message, in: journal) {
-                messages[command.message]?.recipients[index].kept = nil
+                messages[command.message]?.recipients[index].keptForResend = nil
             }
         case .resend(let command, let upstream):
             for index in positions(command.recipients, of: command.message, in: journal) {
                 guard var recipient = messages[command.message]?.recipients[index] else { continue }
-                (recipient.kept, recipient.final) = (nil, nil)
+                (recipient.keptForResend, recipient.final) = (nil, nil)
                 recipient.resentFrom.insert(upstream)
                 recipient.deliveries.removeAll { $0.upstream == upstream }
                 messages[command.message]?.recipients[index] = recipient
@@ -229,12 +235,13 @@ extension MailOracle {
 
     private mutating func applyAccept(_ accept: AcceptRecord, _ frame: FrameKey) {
         let journal = frame.journal
-        indices[journal, default: [:]][accept.id] = accept.recipients
+        recipientsByJournal[journal, default: [:]][accept.id] = accept.recipients
         if case .pieces(_, let pieces) = accept.content {
             for piece in pieces {
                 // Include the frame's header and the stream number, which precede the piece.
                 let start = piece.offset - min(piece.offset, UInt64(FrameHeader.size) + 10)
-                places[journal, default: []].append((start, piece.offset + UInt64(piece.count), [accept.id]))
+                committedFrameRanges[journal, default: []].append(
+                    (start, piece.offset + UInt64(piece.count), [accept.id]))
             }
         }
         if messages[accept.id]?.journals.contains(journal) == false { messages[accept.id]?.journals.append(journal) }
@@ -252,10 +259,10 @@ extension MailOracle {
         // A late outcome may cover only one of the attempt's recipients.
         let named = Set(outcome.results.compactMap { Int($0.recipient) < all.count ? all[Int($0.recipient)] : nil })
         attempts[key]?.pending.removeAll { named.contains($0) }
-        if attempts[key]?.pending.isEmpty ?? true { open.remove(key) }
+        if attempts[key]?.pending.isEmpty ?? true { openAttempts.remove(key) }
         for result in outcome.results where Int(result.recipient) < all.count {
             guard let index = messages[outcome.message]?.index(of: all[Int(result.recipient)]) else { continue }
-            var final: TrackedMessage.Final?
+            var final: TrackedMessage.FinalState?
             switch result.status {
             case .delivered: final = .delivered
             case .failed: final = .failed
@@ -271,16 +278,16 @@ extension MailOracle {
                 messages[outcome.message]?.recipients[index].deferral =
                     (outcome.upstream, reply, result.greylistedSource != nil, result.status == .notSent)
             }
-            if result.isKept {
-                messages[outcome.message]?.recipients[index].kept = (key, outcome.upstream, outcome.time)
+            if result.isKeptForResend {
+                messages[outcome.message]?.recipients[index].keptForResend = (key, outcome.upstream, outcome.time)
             }
-            if final == .delivered { messages[outcome.message]?.recipients[index].leftAt = time }
+            if final == .delivered { messages[outcome.message]?.recipients[index].deliveryCommittedAt = time }
             if let final { messages[outcome.message]?.recipients[index].final = final }
         }
         if let notice = outcome.notice { applyAccept(notice, frame) }
     }
 
-    private mutating func each(
+    private mutating func updateRecipients(
         _ command: CommandRecord, in journal: JournalID, _ change: (inout TrackedMessage.Recipient) -> Void
     ) {
         guard var message = messages[command.message] else { return }
@@ -345,7 +352,7 @@ extension OutcomeRecord {
     fileprivate var summary: String {
         let words = results.map { result in
             "\(result.recipient) \(result.status)\(result.code > 0 ? " \(result.code)" : "")"
-                + (result.due.map { " due \($0.clock)" } ?? "") + (result.isHeld ? " held" : "")
+                + (result.due.map { " due \($0.timeOfDayText)" } ?? "") + (result.isHeld ? " held" : "")
         }
         return "outcome \(attempt) of \(message.short): \(words.joined(separator: ", "))"
             + (notice.map { "; notice \($0.id.short)" } ?? "")

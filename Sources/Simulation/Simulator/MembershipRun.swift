@@ -6,18 +6,20 @@ import Primitives
 /// An operator drains, removes and forgets nodes at random, while nodes and zones fail and clients retry. Whatever Baton allowed or
 /// called safe must neither strand nor stop mail (`protocol.md`, invariants 16 to 18).
 package struct MembershipRun {
-    private enum Step: CaseIterable { case kill, stopIfSafe, drain, remove, forget, split, loseZone, restore }
+    private enum Step: CaseIterable {
+        case kill, stopIfSafe, drain, remove, forget, partitionMinority, loseZone, startAllMembers
+    }
 
     private let simulation: Simulation
     private var random: SeededRandom
-    private var forgotten: Set<Int> = []
+    private var forgottenNodes: Set<Int> = []
 
     package static func run(seed: UInt64, nodes: Int, mutant: String? = nil, trace: ((String) -> Void)? = nil)
         -> Simulation
     {
         var run = MembershipRun(seed: seed, nodes: nodes, mutant: mutant.flatMap { Mutation(rawValue: $0) })
         run.simulation.trace = trace
-        run.grow()
+        run.growCluster()
         for _ in 0..<3 where run.simulation.violation == nil {
             run.play(run.random.pick(Step.allCases + [.kill, .forget]))
         }
@@ -31,8 +33,10 @@ package struct MembershipRun {
         (configuration.replicas, configuration.lease) = (3, .seconds(2))
         configuration.mutations = Set([mutant].compactMap(\.self))
         var plan = Plan(seed: seed, duration: .zero, messages: 0, configuration: configuration)
-        (plan.nodes, plan.clientsRepeat, plan.mostRecipients, plan.largestContent) = (nodes, true, 1, 100)
-        plan.clientsWait = .milliseconds(5)...(.seconds(2))
+        (plan.nodes, plan.clientsResendAfterDisconnect, plan.maximumRecipients, plan.maximumContentBytes) = (
+            nodes, true, 1, 100
+        )
+        plan.clientRetryDelay = .milliseconds(5)...(.seconds(2))
         simulation = Simulation(plan)
         let zones = random.pick([["", "", "", "", ""], ["x", "x", "y", "y", "z"], ["x", "y", "z", "x", "y"]])
         for machine in simulation.machines {
@@ -42,55 +46,55 @@ package struct MembershipRun {
     }
 
     /// Three hosts queue mail before the others join.
-    private mutating func grow() {
+    private mutating func growCluster() {
         for node in 0..<3 { simulation.start(node) }
-        wait { simulation.live.allSatisfy(accepts) }
+        wait { simulation.live.allSatisfy(isAcceptingMail) }
         if random.chance(0.7) { simulation.write(record: "upstream/up1/off", [1], at: simulation.machines[0]) }
         submit()
-        restore()
+        startAllMembers()
         guard random.chance(0.5), simulation.clusterStatus()?.zones?.isByDesign == false else { return }
         require("the copies are spread over the zones") { simulation.clusterStatus()?.zones?.mayFail == true }
     }
 
     private mutating func play(_ step: Step) {
         submit()
-        guard !simulation.live.isEmpty else { return restore() }
+        guard !simulation.live.isEmpty else { return startAllMembers() }
         let asked = random.pick(simulation.live)
         let target = random.pick(members.filter { $0 !== asked })
         guard let status = simulation.clusterStatus(at: asked.index) else { return }
-        simulation.say("\(step) of \(target.name), at \(asked.name)")
+        simulation.logTrace("\(step) of \(target.name), at \(asked.name)")
         switch step {
-        case .kill: fail(random.chance(0.3) ? [target, random.pick(members)] : [target])
+        case .kill: killMachines(random.chance(0.3) ? [target, random.pick(members)] : [target])
         case .drain:
             simulation.write(record: "drain/\(target.name)", [1], at: asked)
             simulation.run(for: .seconds(1))
         case .stopIfSafe:
-            guard MembershipGuard(status).outlook(draining: target.name).obstacles.isEmpty else { return }
-            survive(members.filter { $0 === target || status.drainedNodes.contains($0.name) })
+            guard MembershipGuard(status).outlook(draining: target.name).disruptionReasons.isEmpty else { return }
+            killAndCheckSurvival(members.filter { $0 === target || status.drainedNodes.contains($0.name) })
         case .loseZone:
             guard status.zones?.mayFail == true else { return }
-            survive(members.filter { $0.configuration.zone == target.configuration.zone })
+            killAndCheckSurvival(members.filter { $0.configuration.zone == target.configuration.zone })
         case .remove: remove(target, at: asked, MembershipGuard(status))
         case .forget: forget(members.first { !$0.isUp } ?? target, at: asked)
-        case .split: split()
-        case .restore: restore()
+        case .partitionMinority: partitionMinority()
+        case .startAllMembers: startAllMembers()
         }
     }
 
     // MARK: Steps
 
-    private mutating func fail(_ victims: [Machine]) {
-        for machine in victims { simulation.die(machine, losing: .nothing, restarts: false) }
+    private mutating func killMachines(_ victims: [Machine]) {
+        for machine in victims { simulation.killProcess(machine, losing: .nothing, restarts: false) }
         simulation.run(for: .seconds(1))
     }
 
     /// Stops nodes that Baton said may fail.
-    private mutating func survive(_ victims: [Machine], mustAccept: Bool = true) {
-        simulation.totals.testedFailures += 1
+    private mutating func killAndCheckSurvival(_ victims: [Machine], mustAccept: Bool = true) {
+        simulation.totals.faultToleranceChecks += 1
         let owned = simulation.oracle.unfinished.filter { simulation.owner(of: $0) != nil }
-        fail(victims)
+        killMachines(victims)
         require("mail goes on without \(victims.map(\.name))") {
-            (!mustAccept || simulation.live.contains(where: accepts))
+            (!mustAccept || simulation.live.contains(where: isAcceptingMail))
                 && owned.allSatisfy { simulation.isFinished($0) || simulation.owner(of: $0) != nil }
         }
     }
@@ -102,7 +106,7 @@ package struct MembershipRun {
         if random.chance(0.3) {
             simulation.run(for: random.duration(.zero...(.seconds(2))))
             let victim = random.pick(simulation.live.filter { $0 !== asked })
-            fail([victim])
+            killMachines([victim])
             simulation.start(victim.index)
         }
         require("\(target.name) can be forgotten") {
@@ -117,47 +121,47 @@ package struct MembershipRun {
             MembershipGuard(status).objection(toForgetting: target.name, acceptsLoss: false) == nil,
             runForget(target, at: asked)
         else { return }
-        simulation.totals.forgotten += 1
-        forgotten.insert(target.index)
-        survive([target], mustAccept: status.ready)
+        simulation.totals.forgottenNodes += 1
+        forgottenNodes.insert(target.index)
+        killAndCheckSurvival([target], mustAccept: status.ready)
     }
 
     private func runForget(_ target: Machine, at asked: Machine) -> Bool {
         simulation.forget(target.name, at: asked.index)
         simulation.run(for: .milliseconds(300))
-        return asked.borrow { $0.isForgotten(target.replica, at: asked.now(simulation.clock)) } == true
+        return asked.withNode { $0.isForgotten(target.replica, at: asked.now(simulation.clock)) } == true
     }
 
     /// Half of the nodes or fewer are cut off. They must neither accept mail nor forget the others.
-    private mutating func split() {
+    private mutating func partitionMinority() {
         let shuffled = members.shuffled(using: &random)
         let minority = shuffled.prefix(shuffled.count / 2)
         simulation.cutOff(Set(minority.map(\.index)))
         submit()
         simulation.run(for: .seconds(3))
         for machine in minority where machine.isLive {
-            if accepts(machine) { simulation.fail("I18: \(machine.name) accepts mail in a minority") }
+            if isAcceptingMail(machine) { simulation.fail("I18: \(machine.name) accepts mail in a minority") }
             if runForget(shuffled[minority.count], at: machine) {
                 simulation.fail("I18: \(machine.name) forgets a node in a minority")
             }
         }
-        if random.chance(0.3) { fail([shuffled[0]]) }
+        if random.chance(0.3) { killMachines([shuffled[0]]) }
         simulation.cutOff([])
         simulation.run(for: .seconds(2))
     }
 
-    private func restore() {
+    private func startAllMembers() {
         for machine in members { simulation.start(machine.index) }
         simulation.run(for: .seconds(1))
     }
 
     private mutating func finish() {
         // A restart makes the node open a new journal.
-        if !forgotten.isEmpty { fail([random.pick(members)]) }
-        restore()
+        if !forgottenNodes.isEmpty { killMachines([random.pick(members)]) }
+        startAllMembers()
         for key in simulation.recordKeys.sorted() { simulation.write(record: key, nil, at: members[0]) }
         require("all mail is delivered, and every member accepts more") {
-            members.allSatisfy(accepts)
+            members.allSatisfy(isAcceptingMail)
                 && simulation.oracle.messages.values.allSatisfy { $0.journals.isEmpty || $0.isFinished }
         }
         simulation.checkDuplicatesAreListed()
@@ -166,15 +170,15 @@ package struct MembershipRun {
 
     // MARK: Helpers
 
-    private var members: [Machine] { simulation.machines.filter { !forgotten.contains($0.index) } }
+    private var members: [Machine] { simulation.machines.filter { !forgottenNodes.contains($0.index) } }
 
-    private func accepts(_ machine: Machine) -> Bool {
-        machine.borrow { $0.admission(at: machine.now(simulation.clock)) == nil } == true
+    private func isAcceptingMail(_ machine: Machine) -> Bool {
+        machine.withNode { $0.admissionRefusal(at: machine.now(simulation.clock)) == nil } == true
     }
 
     /// Returns while the submissions are still being replicated.
     private mutating func submit() {
-        for _ in 0..<3 { simulation.submitSomething() }
+        for _ in 0..<3 { simulation.submitRandomMessage() }
         simulation.run(for: random.duration(.zero...(.milliseconds(15))))
     }
 

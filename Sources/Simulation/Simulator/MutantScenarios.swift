@@ -8,13 +8,15 @@ extension Simulation {
     package static func scenario(without mutant: String) -> Simulation? {
         switch Mutation(rawValue: mutant) {
         case .dotWithoutLease:
-            stops.lazy.map { wokenOwner([.dotWithoutLease], stoppedAfter: $0) }.first { $0.violation != nil }
-        case .changeInTakeover: twoChanges([.changeInTakeover])
+            ownerPauseDelays.lazy.map { ownerResumesAfterLeaseExpiry([.dotWithoutLease], stoppedAfter: $0) }.first {
+                $0.violation != nil
+            }
+        case .changeInTakeover: overlappingReplicaSetChanges([.changeInTakeover])
         case .joiningVotes: interruptedCopy([.joiningVotes])
         case .halfWithoutRemoved: halfLostDuringRemoval([.halfWithoutRemoved])
         case .lateOutcomeIgnored: lateOutcome([.lateOutcomeIgnored])
         case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
-        case .releasedResent: releasedBehindDot([.releasedResent])
+        case .releasedResent: journalReleasedBeforeDotReply([.releasedResent])
         case .noWitnessWait: revertedBesideStaleNode([.noWitnessWait])
         case .revertedVotes: revertedWithoutIntactCopy(forgetsJournal: false, [.revertedVotes])
         case .revertedJournalUnknown: revertedWithoutIntactCopy(forgetsJournal: true, [.revertedJournalUnknown])
@@ -67,7 +69,7 @@ extension Simulation {
     /// The owner of a journal with four replicas adds a fifth, in a frame that only the owner and the new replica have. The next
     /// owner adds a different replica. If it were allowed to do so before a frame of its own epoch is committed, the two replica
     /// sets would have disjoint majorities (Ongaro 2015).
-    package static func twoChanges(_ mutations: Set<Mutation> = []) -> Simulation? {
+    package static func overlappingReplicaSetChanges(_ mutations: Set<Mutation> = []) -> Simulation? {
         let simulation = threeNodes(mutations) { plan in
             plan.nodes = 6
             plan.configuration.replicas = 5
@@ -79,7 +81,7 @@ extension Simulation {
         let others = Set(1..<6).subtracting([lost.index])
         guard simulation.run(until: { chronicle.replicas.count == 4 }) else { return nil }
         simulation.cutOff(others)
-        guard simulation.run(until: { chronicle.ownersSet.count == 5 }) else { return nil }
+        guard simulation.run(until: { chronicle.ownerReplicaSet.count == 5 }) else { return nil }
         let epoch = chronicle.newestEpoch ?? 0
         var voters: [Machine] = []
         let isClaimed = simulation.run {
@@ -107,7 +109,7 @@ extension Simulation {
         guard let (_, chronicle) = simulation.queueOneMessage() else { return nil }
         let members = simulation.machines.dropFirst().filter { chronicle.replicas.contains($0.replica) }
         simulation.kill(members[0].index)
-        guard simulation.run(until: { chronicle.ownersSet.count == 2 }) else { return nil }
+        guard simulation.run(until: { chronicle.ownerReplicaSet.count == 2 }) else { return nil }
         simulation.wipe(members[1], keepsFormer: true)
         simulation.run(for: .seconds(5))
         simulation.start(members[0].index)
@@ -125,7 +127,7 @@ extension Simulation {
         guard simulation.run(until: { owner.node?.owner(of: journal)?.joining != nil }) else { return nil }
         simulation.network.isCut[owner.index][replaced.index] = true
         simulation.run(for: .seconds(1))
-        if chronicle.ownersSet.contains(replaced.replica), replaced.disk.files[journal]?.frames.isEmpty != false {
+        if chronicle.ownerReplicaSet.contains(replaced.replica), replaced.disk.files[journal]?.frames.isEmpty != false {
             simulation.fail("\(replaced.name) is a member of \(journal.short) without a copy")
         }
         simulation.cutOff([])
@@ -135,12 +137,14 @@ extension Simulation {
 
     /// Queues a message that cannot be delivered, and slows the network so that a scenario can act between two protocol
     /// steps.
-    private func queueOneMessage() -> (JournalID, Chronicle)? {
+    private func queueOneMessage() -> (JournalID, JournalOracle)? {
         network.delay = .milliseconds(5)...(.milliseconds(6))
-        set("up1", [.refuseConnect: 1])
+        setFaults("up1", [.refuseConnect: 1])
         guard let id = send(to: ["r@example.net"]) else { return nil }
         run(for: .seconds(1))
-        guard let journal = oracle.messages[id]?.journals.last, let chronicle = chronicles[journal] else { return nil }
+        guard let journal = oracle.messages[id]?.journals.last, let chronicle = journalOracles[journal] else {
+            return nil
+        }
         return (journal, chronicle)
     }
 
@@ -153,13 +157,15 @@ extension Simulation {
         return condition()
     }
 
-    /// The delays after which `wokenOwner` pauses the owner. They cover the stages of its SMTP dialogue.
-    package static let stops: [Duration] = (0..<12).map { .milliseconds(1300 + 60 * $0) }
+    /// The delays after which `ownerResumesAfterLeaseExpiry` pauses the owner. They cover the stages of its SMTP dialogue.
+    package static let ownerPauseDelays: [Duration] = (0..<12).map { .milliseconds(1300 + 60 * $0) }
 
     /// The owner is paused in an SMTP dialogue, with its attempt committed, and resumes long after its lease has
     /// expired.
-    package static func wokenOwner(_ mutations: Set<Mutation> = [], stoppedAfter stop: Duration) -> Simulation {
-        let simulation = threeNodes(mutations) { $0.wire = .milliseconds(200)...(.milliseconds(300)) }
+    package static func ownerResumesAfterLeaseExpiry(_ mutations: Set<Mutation> = [], stoppedAfter stop: Duration)
+        -> Simulation
+    {
+        let simulation = threeNodes(mutations) { $0.upstreamLatency = .milliseconds(200)...(.milliseconds(300)) }
         simulation.send(to: ["r@example.net"])
         simulation.run(for: stop)
         simulation.pause(0, for: .seconds(5))
@@ -171,7 +177,7 @@ extension Simulation {
     /// outcome must resolve the message that its successor holds as uncertain.
     package static func lateOutcome(_ mutations: Set<Mutation> = []) -> Simulation {
         let simulation = threeNodes(mutations) { $0.configuration.uncertain = .hold }
-        simulation.set("up1", [.dotSlow: 1])
+        simulation.setFaults("up1", [.dotSlow: 1])
         simulation.dotDelay = .seconds(8)
         simulation.send(to: ["r@example.net"])
         simulation.run(for: .milliseconds(500))
@@ -184,9 +190,9 @@ extension Simulation {
     }
 
     /// A drain times out before the upstream has answered a final dot. The next owner must wait for that answer.
-    package static func releasedBehindDot(_ mutations: Set<Mutation> = []) -> Simulation {
+    package static func journalReleasedBeforeDotReply(_ mutations: Set<Mutation> = []) -> Simulation {
         let simulation = threeNodes(mutations)
-        simulation.set("up1", [.dotSlow: 1])
+        simulation.setFaults("up1", [.dotSlow: 1])
         simulation.dotDelay = .seconds(8)
         simulation.send(to: ["r@example.net"])
         simulation.run(for: .milliseconds(500))
@@ -206,14 +212,14 @@ extension Simulation {
 
     private static func lateRefusal(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation? {
         let simulation = threeNodes(mutations, seed: seed) { $0.configuration.uncertain = .hold }
-        simulation.set("up1", [.dotPermanent: 1])
+        simulation.setFaults("up1", [.dotPermanent: 1])
         simulation.dotDelay = .seconds(15)
         guard let id = simulation.send(to: ["r@example.net"]) else { return nil }
         simulation.run(for: .milliseconds(500))
         simulation.cutOff([0])
         simulation.run(for: .seconds(6))
-        simulation.set("up1", [.dotUnanswered: 1])
-        simulation.ask(.release, id)
+        simulation.setFaults("up1", [.dotUnanswered: 1])
+        simulation.issueCommand(.release, id)
         simulation.run(for: .seconds(2))
         simulation.cutOff([])
         simulation.run(for: .seconds(3))
@@ -230,13 +236,13 @@ extension Simulation {
 
     /// Checks that no recipient is still held although its owner has received a late outcome for it.
     func checkLateOutcomesUsed() {
-        for id in oracle.order {
+        for id in oracle.messageIDsInOrder {
             guard let message = oracle.messages[id], message.isHeld, !message.isDamaged,
                 let journal = message.journals.last, let machine = owner(of: journal),
-                let epoch = machine.node?.owner(of: journal)?.epoch, machine.begun[id] != epoch
+                let epoch = machine.node?.owner(of: journal)?.epoch, machine.lastTransactionEpochs[id] != epoch
             else { continue }
             for (number, address) in oracle.recipients(of: id, in: journal).enumerated() {
-                let place = LatePlace(journal: journal, message: id, recipient: UInt32(number))
+                let place = LateOutcomeKey(journal: journal, message: id, recipient: UInt32(number))
                 guard let late = machine.lateOutcomes[place], late.epoch < epoch,
                     let index = message.index(of: address), message.recipients[index].isHeld,
                     message.attempts.contains(where: { oracle.attempts[$0]?.pending.contains(address) == true })

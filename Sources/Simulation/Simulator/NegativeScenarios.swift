@@ -9,7 +9,7 @@ extension Simulation {
         let simulation = threeNodes {
             $0.faults = [.forgedDeath]
             $0.clusterFaultEvery = .hours(1)
-            $0.wire = .milliseconds(200)...(.milliseconds(300))
+            $0.upstreamLatency = .milliseconds(200)...(.milliseconds(300))
         }
         // The other nodes do not wait for this late reply, because they believe that the owner is dead.
         simulation.dotDelay = .seconds(3)
@@ -25,9 +25,9 @@ extension Simulation {
     /// dialogue. Its lease has expired by their clocks, but not by its own.
     package static func slowClock(cutOffAfter time: Duration) -> Simulation {
         let simulation = threeNodes {
-            $0.clocksBeyondBound = true
+            $0.exceedsClockDriftBound = true
             $0.clockRates = [0.5, 1.4, 1.5]
-            $0.wire = .milliseconds(200)...(.milliseconds(300))
+            $0.upstreamLatency = .milliseconds(200)...(.milliseconds(300))
         }
         simulation.send(to: ["r@example.net"])
         simulation.run(for: time)

@@ -17,15 +17,19 @@ extension Simulation {
 
     private func issue(_ command: Command, to machine: Machine) {
         count(.command)
-        let ticket = ticket()
+        let ticket = makeTicket()
         var command = command
         command.reason = "command \(ticket.number)"
         machine.commands[ticket] = command
         switch command.verb {
         case .cancel:
-            for index in targets(of: command) { oracle.messages[command.message]?.recipients[index].cancelAsked = true }
+            for index in recipientIndices(of: command) {
+                oracle.messages[command.message]?.recipients[index].cancelAsked = true
+            }
         case .bounce:
-            for index in targets(of: command) { oracle.messages[command.message]?.recipients[index].bounceAsked = true }
+            for index in recipientIndices(of: command) {
+                oracle.messages[command.message]?.recipients[index].bounceAsked = true
+            }
         case .release, .restore: oracle.messages[command.message]?.wasReleased = true
         case .retry: oracle.messages[command.message]?.retryAsked = true
         case .hold, .redirect, .resend: break
@@ -33,12 +37,12 @@ extension Simulation {
         feed(machine, .command(ticket, command))
     }
 
-    private func targets(of command: Command) -> [Int] {
+    private func recipientIndices(of command: Command) -> [Int] {
         command.recipients?.sorted() ?? Array(oracle.messages[command.message]?.recipients.indices ?? 0..<0)
     }
 
     func commandAnswered(_ ticket: Ticket, _ answer: CommandAnswer, _ machine: Machine) {
-        if ticket.isNodesOwn { return }
+        if ticket.isIssuedByNode { return }
         if machine.reportTickets.remove(ticket) != nil { return reportAnswered(ticket, KeptVerdict(answer)) }
         guard let command = machine.commands.removeValue(forKey: ticket) else {
             return fail("a command is answered twice")
@@ -46,10 +50,10 @@ extension Simulation {
         totals.commands += 1
         // Only these answers guarantee that the command had no effect.
         if [.tryAgain, .nothingToDo, .scheduled, .quarantined, .notFound].contains(answer) {
-            oracle.refused.insert(command.reason)
+            oracle.refusedCommands.insert(command.reason)
         }
         guard let message = oracle.messages[command.message] else { return }
-        let isFinished = targets(of: command).allSatisfy {
+        let isFinished = recipientIndices(of: command).allSatisfy {
             message.recipients[$0].final != nil || !message.recipients[$0].resentFrom.isEmpty
         }
         switch (command.verb, answer) {
@@ -77,24 +81,24 @@ extension Simulation {
 
     func write(record key: String, _ value: [UInt8]?, at machine: Machine) {
         recordKeys.insert(key)
-        let ticket = ticket()
+        let ticket = makeTicket()
         machine.recordTickets[ticket] = key
         feed(machine, .record(ticket, key: key, value: value, expiry: nil))
     }
 
-    func recorded(_ ticket: Ticket, _ refused: String?, _ machine: Machine) {
+    func handleRecordResult(_ ticket: Ticket, _ refused: String?, _ machine: Machine) {
         // Ignore the result of a producer's write: the producer rereads its cursor either way.
         if machine.producerTickets.remove(ticket) != nil { return }
         guard let key = machine.recordTickets.removeValue(forKey: ticket) else {
             return fail("\(machine.name): a record is answered that nobody wrote")
         }
-        if key == Simulation.crashesRecorded { machine.crashFile = [] }
-        if key == Simulation.finalizing {
+        if key == Simulation.crashRecordTicketLabel { machine.crashFile = [] }
+        if key == Simulation.finalizeTicketLabel {
             finalizeRefusal = refused
         } else if let refused, !key.hasPrefix("forgotten") {
             fail("\(machine.name) does not write the record \(key): \(refused)")
         }
-        totals.records += 1
+        totals.recordsWritten += 1
     }
 
     /// Removes all records that operators have set, and repeats that until every node agrees, because an unacknowledged
@@ -102,16 +106,18 @@ extension Simulation {
     func clearRecords() {
         guard violation == nil, !recordKeys.isEmpty else { return }
         if let machine = machines.first(where: \.isLive) {
-            for key in recordKeys.sorted() where isSet(key) { write(record: key, nil, at: machine) }
+            for key in recordKeys.sorted() where isRecordSet(key) { write(record: key, nil, at: machine) }
         }
         scheduler.after(.seconds(2)) { [unowned self] in
-            if recordKeys.contains(where: { isSet($0) }) || machines.contains(where: { !$0.recordTickets.isEmpty }) {
+            if recordKeys.contains(where: { isRecordSet($0) })
+                || machines.contains(where: { !$0.recordTickets.isEmpty })
+            {
                 clearRecords()
             }
         }
     }
 
-    private func isSet(_ key: String) -> Bool {
+    private func isRecordSet(_ key: String) -> Bool {
         machines.contains { machine in
             guard let status = machine.node?.status(at: machine.now(scheduler.now)) else { return true }
             if key.hasPrefix("drain/") { return status.drainedNodes.contains(String(key.dropFirst(6))) }
@@ -127,17 +133,17 @@ extension Simulation {
         machine.isDraining = true
         feed(machine, .drain)
         // The timeout allows for the longest wait for an upstream and for a slow disk. After it, the process is killed.
-        later(plan.longestDrain, machine) { [unowned self] in
+        scheduleAfter(plan.maximumDrainTime, machine) { [unowned self] in
             guard machine.isDraining else { return }
             if machines.count == 1 { return fail("a drain does not end") }
-            say("\(machine.name) does not end: SIGKILL")
-            die(machine, losing: .nothing)
+            logTrace("\(machine.name) does not end: SIGKILL")
+            killProcess(machine, losing: .nothing)
         }
     }
 
     func drainRequested(_ machine: Machine) {
         machine.isWaitingForClients = true
-        later(min(plan.drainTimeout / 2, .seconds(1)), machine) { [unowned self] in
+        scheduleAfter(min(plan.drainTimeout / 2, .seconds(1)), machine) { [unowned self] in
             if machine.isWaitingForClients { feed(machine, .drain) }
         }
     }
@@ -145,22 +151,22 @@ extension Simulation {
     func admitSessions(_ machine: Machine) { machine.isWaitingForClients = false }
 
     func drainSessions(_ machine: Machine) {
-        later(plan.drainTimeout, machine) { [unowned self] in feed(machine, .drainTimedOut) }
+        scheduleAfter(plan.drainTimeout, machine) { [unowned self] in feed(machine, .drainTimedOut) }
         endSessions(machine)
     }
 
     /// Reports the end of the client sessions once all their messages are answered.
     private func endSessions(_ machine: Machine) {
-        guard !machine.submissions.isEmpty || !machine.streamDurable.isEmpty else {
+        guard !machine.submissions.isEmpty || !machine.durableBytesByStream.isEmpty else {
             return feed(machine, .sessionsEnded)
         }
-        later(.milliseconds(20), machine) { [unowned self] in endSessions(machine) }
+        scheduleAfter(.milliseconds(20), machine) { [unowned self] in endSessions(machine) }
     }
 
-    func drained(_ machine: Machine) {
+    func handleDrained(_ machine: Machine) {
         // A node that was drained by a cluster record keeps running, and keeps its copies.
         guard machine.isDraining else { return }
-        say("\(machine.name) is drained: the process ends")
-        die(machine, losing: .nothing)
+        logTrace("\(machine.name) is drained: the process ends")
+        killProcess(machine, losing: .nothing)
     }
 }

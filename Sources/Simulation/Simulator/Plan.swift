@@ -16,36 +16,36 @@ package struct Plan: Sendable {
     /// The mean time between two crashes, if a kind of crash is enabled.
     package var crashEvery = Duration.minutes(10)
     /// The chance of a crash between any two effects.
-    package var crashPerEffect = 0.0
+    package var crashProbabilityPerEffect = 0.0
     /// The mean time between two of the faults in `ClusterChaos.swift`.
     package var clusterFaultEvery = Duration.seconds(3)
     /// The mean time between two changes of an upstream's fault probabilities.
     package var faultProfileEvery = Duration.minutes(10)
     /// The one-way network delay to an upstream.
-    package var wire: ClosedRange<Duration> = .microseconds(50)...(.milliseconds(5))
-    package var largestContent = 2000
-    package var mostRecipients = 20
+    package var upstreamLatency: ClosedRange<Duration> = .microseconds(50)...(.milliseconds(5))
+    package var maximumContentBytes = 2000
+    package var maximumRecipients = 20
     /// The share of recipients whose mailboxes do not exist.
-    package var deadRecipients = 0.0
+    package var deadRecipientFraction = 0.0
     /// All messages draw from the same few addresses, so that many recipients are suppressed.
     package var reusesAddresses = false
     package var diskTotal = ByteCount.gibibytes(100)
     /// How long a drain waits for transactions in flight.
     package var drainTimeout = Duration.minutes(30)
     /// Clients use DSN, scheduled delivery, priorities and REQUIRETLS, and the upstreams differ in which they support.
-    package var hasOptions = false
+    package var usesEnvelopeOptions = false
     /// Clients resend a message when their connection breaks after the final dot.
-    package var clientsRepeat = false
+    package var clientsResendAfterDisconnect = false
     /// How long a client waits before it resends or retries a message.
-    package var clientsWait: ClosedRange<Duration> = .milliseconds(20)...(.seconds(5))
+    package var clientRetryDelay: ClosedRange<Duration> = .milliseconds(20)...(.seconds(5))
     /// The number of turns after which the run counts as endless; nil for a default by the number of nodes.
-    package var mostTurns: Int?
+    package var turnLimitOverride: Int?
     /// Whether nodes run older builds beside the current one. They are then upgraded and downgraded, and cluster versions are
     /// finalized, at random times.
-    package var isMixed = false
-    /// With `isMixed`, the builds that the nodes run before their upgrade, assigned round-robin.
-    package var olderBuilds = [Simulation.older]
-    /// With `isMixed`, whether operators finalize one version at a time, instead of going straight to the newest.
+    package var hasMixedVersions = false
+    /// With `hasMixedVersions`, the builds that the nodes run before their upgrade, assigned round-robin.
+    package var olderBuilds = [Simulation.oldestBuildVersions]
+    /// With `hasMixedVersions`, whether operators finalize one version at a time, instead of going straight to the newest.
     package var finalizesEachVersion = false
     /// Empty disks are marked as belonging to a new cluster (`VersionGate.isNewCluster`), as in the product.
     package var createsNewDisks = false
@@ -55,9 +55,9 @@ package struct Plan: Sendable {
     package var collectsEvents = false
     /// Whether simulated producers add messages to journals of their own, as broadcasts do (`Producers.swift`).
     package var hasProducers = false
-    private(set) var hasKeys = false
+    private(set) var usesIdempotencyKeys = false
     /// For a negative test: clock rates differ by more than leases tolerate.
-    package var clocksBeyondBound = false
+    package var exceedsClockDriftBound = false
     /// For scenarios: each node's clock rate, by its index. If empty, the rates are random.
     package var clockRates: [Double] = []
 
@@ -73,7 +73,7 @@ package struct Plan: Sendable {
 
     /// Gives most mail an idempotency key, and makes the nodes look keys up on their peers, as large clusters do.
     package mutating func useKeyLookups() {
-        (hasKeys, clientsRepeat) = (true, true)
+        (usesIdempotencyKeys, clientsResendAfterDisconnect) = (true, true)
         configuration.largestClusterWithoutKeyLookups = 1
     }
 
@@ -110,25 +110,25 @@ package struct Plan: Sendable {
     }
 
     /// Whether the plan violates the assumptions behind leases.
-    var mayBreakLeases: Bool { clocksBeyondBound || faults.contains(.forgedDeath) }
+    var mayBreakLeases: Bool { exceedsClockDriftBound || faults.contains(.forgedDeath) }
 
     // MARK: Limits that depend on the number of nodes
 
-    var isDense: Bool { nodes > 1 }
+    var isMultiNode: Bool { nodes > 1 }
     /// The longest delay before a process that ended is restarted.
-    var longestDowntime: Duration { isDense ? .seconds(4) : .minutes(2) }
-    var longestFull: Duration { isDense ? .seconds(20) : .hours(1) }
-    var slowestSync: Duration { isDense ? .seconds(2) : .seconds(60) }
-    var longestReply: Duration { isDense ? .seconds(15) : .minutes(9) }
-    var longestDrain: Duration { isDense ? .seconds(15) : .minutes(45) }
+    var maximumDowntime: Duration { isMultiNode ? .seconds(4) : .minutes(2) }
+    var maximumDiskFullTime: Duration { isMultiNode ? .seconds(20) : .hours(1) }
+    var maximumSyncTime: Duration { isMultiNode ? .seconds(2) : .seconds(60) }
+    var maximumReplyDelay: Duration { isMultiNode ? .seconds(15) : .minutes(9) }
+    var maximumDrainTime: Duration { isMultiNode ? .seconds(15) : .minutes(45) }
     /// The time allowed for the queue to empty, in addition to the retry delays. For a single node it covers the longest
     /// transaction. For a cluster it covers a new owner's wait for the attempts that the former owner left open.
-    var longestSettling: Duration { isDense ? .minutes(15) : .hours(2) }
-    var otherRetries: [[Duration]] {
-        isDense
+    var maximumSettlingTime: Duration { isMultiNode ? .minutes(15) : .hours(2) }
+    var alternativeRetrySchedules: [[Duration]] {
+        isMultiNode
             ? [[.seconds(2)], [.seconds(1), .seconds(3), .seconds(8)]]
             : [[.seconds(30), .minutes(5)], [.minutes(1), .minutes(10), .hours(1)]]
     }
     /// Far more turns than any plan needs. A run that reaches the limit is in a livelock.
-    var turnLimit: Int { mostTurns ?? (isDense ? 3_000_000 : 400_000) }
+    var turnLimit: Int { turnLimitOverride ?? (isMultiNode ? 3_000_000 : 400_000) }
 }

@@ -29,22 +29,25 @@ extension Plan {
             faults.insert(fault)
         }
         crashEvery = duration / random.number(1...8)
-        crashPerEffect = random.pick([0, 0, 0.002, 0.01])
+        crashProbabilityPerEffect = random.pick([0, 0, 0.002, 0.01])
         faultProfileEvery = duration / random.number(1...10)
-        mostRecipients = random.pick([1, 3, 20])
-        deadRecipients = random.pick([0, 0, 0.1, 0.5])
-        if random.chance(0.3) { wire = .milliseconds(5)...(.milliseconds(random.number(10...2000))) }
-        if random.chance(0.02) { largestContent = 300_000 }
+        maximumRecipients = random.pick([1, 3, 20])
+        deadRecipientFraction = random.pick([0, 0, 0.1, 0.5])
+        if random.chance(0.3) { upstreamLatency = .milliseconds(5)...(.milliseconds(random.number(10...2000))) }
+        if random.chance(0.02) { maximumContentBytes = 300_000 }
         if random.chance(0.01) { messages *= 10 }
         if nodes > 1 { shortenIntervals(&random) }
         // Each of the following features has its own generator, which keeps recorded seeds reproducible.
         var other = SeededRandom(seed: seed ^ 0x0e17_5ca1_ab1e)
-        hasOptions = other.chance(0.5)
+        usesEnvelopeOptions = other.chance(0.5)
         var mixed = SeededRandom(seed: seed ^ 0x0b50_1e7e)
-        isMixed = mixed.chance(0.3)
-        olderBuilds = mixed.pick([[Simulation.older], [Simulation.previous], [Simulation.previous, Simulation.older]])
-        finalizesEachVersion = olderBuilds != [Simulation.older] || mixed.chance(0.5)
-        createsNewDisks = !isMixed
+        hasMixedVersions = mixed.chance(0.3)
+        olderBuilds = mixed.pick([
+            [Simulation.oldestBuildVersions], [Simulation.previousBuildVersions],
+            [Simulation.previousBuildVersions, Simulation.oldestBuildVersions],
+        ])
+        finalizesEachVersion = olderBuilds != [Simulation.oldestBuildVersions] || mixed.chance(0.5)
+        createsNewDisks = !hasMixedVersions
         var direct = SeededRandom(seed: seed ^ 0xd1ec7)
         if direct.chance(0.3) {
             let last = self.configuration.upstreams.count - 1
@@ -54,10 +57,10 @@ extension Plan {
         }
         var compaction = SeededRandom(seed: seed ^ 0xc0_3bac7)
         if compaction.chance(0.85) {
-            self.configuration.compaction.age = duration / compaction.pick([8, 30, 200])
+            self.configuration.compaction.maximumFinishedAge = duration / compaction.pick([8, 30, 200])
             self.configuration.compaction.delay = .milliseconds(compaction.pick([0, 1000]))
-            self.configuration.compaction.patience = .seconds(compaction.pick([0, 0, 2]))
-            self.configuration.compaction.minimum = 0
+            self.configuration.compaction.laggingReplicaTimeout = .seconds(compaction.pick([0, 0, 2]))
+            self.configuration.compaction.minimumFinishedSize = 0
             if compaction.chance(0.5) { promptCompactionEvery = duration / compaction.number(3...30) }
         }
     }
@@ -66,14 +69,14 @@ extension Plan {
     package static var mutants: [String] { Mutation.allCases.map(\.rawValue) }
 
     private mutating func shortenIntervals(_ random: inout SeededRandom) {
-        clientsRepeat = random.chance(0.3)
+        clientsResendAfterDisconnect = random.chance(0.3)
         drainTimeout = .milliseconds(random.pick([500, 2000, 8000]))
         clusterFaultEvery = .milliseconds(random.number(800...8000))
         crashEvery = .seconds(random.number(3...20))
-        crashPerEffect = random.pick([0, 0, 0.0005, 0.002])
+        crashProbabilityPerEffect = random.pick([0, 0, 0.0005, 0.002])
         faultProfileEvery = .seconds(random.number(3...20))
         if random.chance(0.3) { messages *= 3 }
-        if wire.upperBound > .milliseconds(500) { wire = .milliseconds(5)...(.milliseconds(500)) }
+        if upstreamLatency.upperBound > .milliseconds(500) { upstreamLatency = .milliseconds(5)...(.milliseconds(500)) }
     }
 
     /// Configures replication, and shortens all waits to seconds, so that a minute of a cluster's run covers as much as hours of a

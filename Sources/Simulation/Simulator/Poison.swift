@@ -7,24 +7,24 @@ extension Simulation {
     package func poison(_ id: MessageID) { poisoned.insert(id) }
 
     /// How often poisonous messages have crashed this node.
-    package func crashes(of node: Int) -> Int { machines[node].crashCount }
+    package func crashCount(of node: Int) -> Int { machines[node].crashCount }
 
     /// Simulates fixing the bug that caused the crashes, after which the operator releases everything from quarantine.
-    package func cure(at node: Int) {
+    package func clearPoisonAndQuarantine(at node: Int) {
         poisoned = []
-        let ticket = ticket()
+        let ticket = makeTicket()
         machines[node].recordTickets[ticket] = "quarantine"
-        let writes = machines[node].borrow { $0.quarantine.sorted.flatMap(\.release) } ?? []
+        let writes = machines[node].withNode { $0.quarantine.sorted.flatMap(\.release) } ?? []
         feed(machines[node], .records(ticket, writes, by: "test"))
         step(machines[node])
     }
 
     func crash(_ machine: Machine, on message: MessageID) {
-        say("\(machine.name) crashes on \(message.short)")
+        logTrace("\(machine.name) crashes on \(message.short)")
         let item = Crash.Item(.message, message.ulid, stage: "delivery")
         machine.crashFile.append(Crash(node: machine.name, time: machine.now(scheduler.now).wall, item: item))
         machine.crashCount += 1
-        die(machine, losing: .nothing, restarts: false)
+        killProcess(machine, losing: .nothing, restarts: false)
         bootSoon(machine, within: .milliseconds(500))
     }
 
@@ -32,10 +32,10 @@ extension Simulation {
     func recoverCrashes(of machine: Machine, at now: Now) {
         guard !machine.crashFile.isEmpty else { return }
         _ = machine.node?.recover(crashes: machine.crashFile, at: now)
-        let ticket = ticket()
-        machine.recordTickets[ticket] = Simulation.crashesRecorded
+        let ticket = makeTicket()
+        machine.recordTickets[ticket] = Simulation.crashRecordTicketLabel
         feed(machine, .records(ticket, [], by: ""))
     }
 
-    static let crashesRecorded = "crashes"
+    static let crashRecordTicketLabel = "crashes"
 }

@@ -8,20 +8,24 @@ extension Simulation {
     /// Recovers a new node from the disk and starts it.
     func boot(_ machine: Machine) {
         guard machine.node == nil, violation == nil, mayBoot(machine) else { return }
-        machine.forget()
-        machine.process += 1
+        machine.discardProcessState()
+        machine.processNumber += 1
         machine.incarnation += 1
         machine.hasPower = true
-        totals.starts += 1
+        totals.nodeStarts += 1
         machine.configuration.seed = random.next()
         machine.configuration.replica = machine.replica
         machine.configuration.incarnation = machine.incarnation
         machine.configuration.versions = VersionGate(
-            readable: machine.build, marked: machine.disk.version, isNewCluster: machine.disk.isNewCluster,
-            mayFinalizeItself: machine.disk.mayFinalizeItself && machine.build == Simulation.newer)
-        machine.spoken = machine.configuration.versions.spoken
+            readable: machine.installedBuildVersions, diskVersion: machine.disk.version,
+            isNewCluster: machine.disk.isNewCluster,
+            mayFinalizeItself: machine.disk.mayFinalizeItself
+                && machine.installedBuildVersions == Simulation.currentBuildVersions)
+        machine.advertisedVersions = machine.configuration.versions.helloVersionRange
         let now = machine.now(scheduler.now)
-        say("\(machine.name) starts (process \(machine.process)), journals: \(machine.disk.journals.map(\.short))")
+        logTrace(
+            "\(machine.name) starts (process \(machine.processNumber)), journals: \(machine.disk.journals.map(\.short))"
+        )
         machine.node = Node(configuration: machine.configuration, at: now)
         do {
             try machine.node?.recover(records: machine.disk.records)
@@ -29,8 +33,8 @@ extension Simulation {
             return fail("\(machine.name): the records can't be read: \(error)")
         }
         // After a single node restarts, all its open attempts are orphaned, even without a takeover frame.
-        if machines.count == 1 { oracle.orphaned.formUnion(oracle.open) }
-        machine.node?.recover(acquainted: machine.disk.acquainted.sorted())
+        if machines.count == 1 { oracle.orphaned.formUnion(oracle.openAttempts) }
+        machine.node?.recover(acquainted: machine.disk.knownPeers.sorted())
         machine.node?.recover(progress: machine.disk.progress, previousIncarnation: 0, at: now)
         for (_, tombstone) in machine.disk.tombstones.sorted(by: { $0.key < $1.key }) {
             machine.node?.recover(tombstone: tombstone)
@@ -38,7 +42,7 @@ extension Simulation {
         checkPromises(machine)
         for journal in machine.disk.journals { recover(journal, machine, now) }
         recoverCrashes(of: machine, at: now)
-        diskChanged(machine)
+        recordDurableFrames(machine)
         var effects: [NodeEffect] = []
         machine.node?.start(at: now, into: &effects)
         feed(machine, .describe("address", Array("\(machine.name).example:2526".utf8)))
@@ -51,7 +55,7 @@ extension Simulation {
 
     /// Invariant 2: the disk must still have every epoch that the node has acknowledged to a peer.
     private func checkPromises(_ machine: Machine) {
-        for (journal, epoch) in machine.disk.acknowledgedEpochs where chronicles[journal]?.isRetired == false {
+        for (journal, epoch) in machine.disk.acknowledgedEpochs where journalOracles[journal]?.isRetired == false {
             let promised = machine.disk.promises[journal]?.epoch ?? 0
             if promised < epoch {
                 fail("I2: \(machine.name) starts at \(promised) of \(journal.short), having answered for \(epoch)")
@@ -60,35 +64,35 @@ extension Simulation {
     }
 
     func bootSoon(_ machine: Machine, within longest: Duration) {
-        let process = machine.process
+        let process = machine.processNumber
         scheduler.after(random.duration(acrossOrdersOf: min(.milliseconds(5), longest)...longest)) { [unowned self] in
-            if machine.process == process { boot(machine) }
+            if machine.processNumber == process { boot(machine) }
         }
     }
 
     private func recover(_ journal: JournalID, _ machine: Machine, _ now: Now) {
         let disk = machine.disk
-        let isMarked = disk.files[journal]?.isMarkedDamaged ?? disk.markedWithoutFile.contains(journal)
+        let isMarked = disk.files[journal]?.isMarkedDamaged ?? disk.damagedJournalsWithoutFile.contains(journal)
         machine.node?.recover(
             journal: journal, promise: disk.promises[journal], isMarkedDamaged: isMarked, at: now)
-        var found: [Chronicle.Place] = []
+        var found: [JournalOracle.FramePosition] = []
         do {
             let result = try scanJournal(
                 journal, length: disk.length(journal), afterDamage: .resynchronize,
                 read: { offset, count in disk.read(journal, at: offset, count: count) },
                 frame: {
-                    found.append(Chronicle.Place(epoch: $0.header.epoch, offset: $0.offset))
+                    found.append(JournalOracle.FramePosition(epoch: $0.header.epoch, offset: $0.offset))
                     checkReadable(found[found.count - 1], of: journal, machine)
                     machine.node?.recover(frame: $0, of: journal)
                 })
             if let damage = result.damage {
-                say("  \(journal.short): \(damage)\(result.framesAfterDamage ? ", frames follow" : "")")
+                logTrace("  \(journal.short): \(damage)\(result.hasFramesAfterDamage ? ", frames follow" : "")")
             }
-            let committed = chronicles[journal]?.end ?? 0
-            if machines.count == 1, result.end < committed, chronicles[journal]?.isDamaged == false {
+            let committed = journalOracles[journal]?.end ?? 0
+            if machines.count == 1, result.end < committed, journalOracles[journal]?.isDamaged == false {
                 fail("journal \(journal.short) was committed up to \(committed), and the scan ends at \(result.end)")
             }
-            let repair = try machine.node?.recovered(journal: journal, scan: result) { frame in
+            let repair = try machine.node?.finishRecovery(journal: journal, scan: result) { frame in
                 _ = try scanJournal(
                     journal, length: disk.length(journal), afterDamage: .resynchronize,
                     read: { offset, count in disk.read(journal, at: offset, count: count) }, frame: frame)
@@ -103,9 +107,9 @@ extension Simulation {
 
     /// Tells the oracle to treat the uncommitted frames that survived after a damaged part as committed. Skips accepts whose
     /// content is incomplete.
-    private func applySalvaged(_ places: [Chronicle.Place], _ journal: JournalID, from committed: UInt64) {
+    private func applySalvaged(_ places: [JournalOracle.FramePosition], _ journal: JournalID, from committed: UInt64) {
         for place in places where place.offset >= committed {
-            guard let chronicle = chronicles[journal], let frame = chronicle.written[place],
+            guard let chronicle = journalOracles[journal], let frame = chronicle.writtenFrames[place],
                 !chronicle.lacksContent(frame.record, among: places)
             else { continue }
             let key = FrameKey(journal: journal, epoch: place.epoch, offset: place.offset)
@@ -114,56 +118,56 @@ extension Simulation {
     }
 
     private func carryOut(_ repair: Repair, _ journal: JournalID, _ disk: SimulatedDisk) {
-        disk.files[journal]?.isDamagedUnseen = false
+        disk.files[journal]?.hasUndetectedDamage = false
         switch repair {
         case .none: break
         case .leave: break
         case .cut(let end, let isMarked):
-            say("  \(journal.short) is cut to \(end)\(isMarked ? " and marked" : "")")
+            logTrace("  \(journal.short) is cut to \(end)\(isMarked ? " and marked" : "")")
             if isMarked { disk.files[journal]?.isMarkedDamaged = true }
-            disk.cut(journal, to: end)
+            disk.truncate(journal, to: end)
         }
-        disk.changed.insert(journal)
+        disk.changedJournals.insert(journal)
     }
 
     /// Kills the process at once, discarding everything in its memory.
-    func die(_ machine: Machine, losing loss: SimulatedDisk.Loss, restarts: Bool = true) {
+    func killProcess(_ machine: Machine, losing loss: SimulatedDisk.Loss, restarts: Bool = true) {
         guard machine.node != nil else { return }
-        let waiting = machine.submissions.sorted { $0.key.number < $1.key.number }.map(\.value.letter)
-        machine.forget()
+        let waiting = machine.submissions.sorted { $0.key.number < $1.key.number }.map(\.value.clientMessage)
+        machine.discardProcessState()
         machine.hasPower = loss == .nothing
         var chance = random
-        machine.disk.processDied(
-            losing: loss, mayTear: { mayTear($0, of: machine) },
+        machine.disk.simulateCrash(
+            losing: loss, mayTear: { mayLeaveTornWrite($0, of: machine) },
             isSyncedAtStart: !plan.configuration.mutations.contains(.restartUnsynced), &chance)
         random = chance
         // Recount the disk's frames, because a truncation that was requested may not have happened.
         for journal in machine.disk.files.keys {
-            machine.disk.files[journal]?.recorded = 0
-            machine.disk.changed.insert(journal)
+            machine.disk.files[journal]?.recordedFrameCount = 0
+            machine.disk.changedJournals.insert(journal)
         }
-        for id in links.keys.filter({ $0.machine == machine.index }).sorted() { cutByDeath(id) }
+        for id in links.keys.filter({ $0.machine == machine.index }).sorted() { closeAfterProcessDeath(id) }
         endConnections(of: machine)
-        if machines.count == 1, injects(.flippedBits, 0.3) { flipOnlyCopy(machine) }
-        if machines.count > 1, injects(.flippedBits, 0.3) { flipSomeCopies(machine) }
-        diskChanged(machine)
+        if machines.count == 1, rollFault(.flippedBits, 0.3) { corruptOnlyCopy(machine) }
+        if machines.count > 1, rollFault(.flippedBits, 0.3) { corruptRandomCopies(machine) }
+        recordDurableFrames(machine)
         for letter in waiting { connectionBroke(letter) }
-        if restarts { bootSoon(machine, within: isHealed ? .milliseconds(500) : plan.longestDowntime) }
+        if restarts { bootSoon(machine, within: isHealed ? .milliseconds(500) : plan.maximumDowntime) }
     }
 
     /// Flips bits in a journal of a single node, and exempts the affected messages from the guarantees.
-    private func flipOnlyCopy(_ machine: Machine) {
+    private func corruptOnlyCopy(_ machine: Machine) {
         guard !machine.disk.files.isEmpty else { return }
         let journal = random.pick(machine.disk.files.keys.sorted())
         guard let offset = machine.disk.flipBits(journal, &random) else { return }
-        let hit = oracle.damage(journal, at: offset)
-        chronicles[journal]?.isDamaged = true
-        say("bits flip in \(journal.short) at \(offset): frame of \(hit.map(\.short).joined(separator: ", "))")
+        let hit = oracle.markDamaged(journal, at: offset)
+        journalOracles[journal]?.isDamaged = true
+        logTrace("bits flip in \(journal.short) at \(offset): frame of \(hit.map(\.short).joined(separator: ", "))")
     }
 
     /// Crashes the machine by a power loss or a kill, chosen at random among those that the plan enables.
-    func crashSomehow(_ machine: Machine) {
-        guard machine.node != nil, !isHealed, !awaitsWitness else { return }
+    func injectRandomCrash(_ machine: Machine) {
+        guard machine.node != nil, !isHealed, !isAwaitingRevertDetection else { return }
         let kinds = [Fault.powerLoss, .kill].filter { plan.faults.contains($0) }
         guard !kinds.isEmpty else { return }
         crash(random.pick(kinds), machine)
@@ -172,12 +176,12 @@ extension Simulation {
     func crash(_ kind: Fault, _ machine: Machine) {
         guard machine.node != nil else { return }
         count(kind)
-        say("\(machine.name): \(kind.rawValue)")
-        die(machine, losing: kind == .powerLoss ? .unsynced : .nothing)
+        logTrace("\(machine.name): \(kind.rawValue)")
+        killProcess(machine, losing: kind == .powerLoss ? .unsynced : .nothing)
     }
 
     func diskFree(_ machine: Machine) -> ByteCount {
-        let used = machine.disk.used
+        let used = machine.disk.usedBytes
         return machine.disk.isFull ? 0 : ByteCount(bytes: plan.diskTotal.bytes - min(plan.diskTotal.bytes, used))
     }
 }

@@ -5,20 +5,22 @@ import SMTP
 
 /// Invariant 14: a producer's journal has each of its messages exactly once.
 ///
-/// A simulated producer sends messages with the numbers 1 to `producedCount`. Its cursor is the last number sent.
+/// A simulated producer sends messages with the numbers 1 to `messagesPerProducer`. Its cursor is the last number sent.
 extension Simulation {
-    private static let producedCount: UInt8 = 12
+    private static let messagesPerProducer: UInt8 = 12
     private static let producerCount = 2
 
     func scheduleProducers() {
         guard plan.hasProducers else { return }
-        let interval = plan.isDense ? Duration.seconds(2) : min(plan.duration / 20, .minutes(2))
+        let interval = plan.isMultiNode ? Duration.seconds(2) : min(plan.duration / 20, .minutes(2))
         scheduler.after(random.duration(interval / 10...interval)) { [unowned self] in
             for machine in live {
                 openProducer(at: machine)
                 for status in machine.node?.producers(at: machine.now(scheduler.now)) ?? [] {
                     // During this delay the journal may change owner, or another batch may be appended, which makes `status` stale.
-                    later(random.duration(.zero...interval), machine) { [unowned self] in produce(status, machine) }
+                    scheduleAfter(random.duration(.zero...interval), machine) { [unowned self] in
+                        produce(status, machine)
+                    }
                 }
             }
             scheduleProducers()
@@ -26,7 +28,8 @@ extension Simulation {
     }
 
     private func openProducer(at machine: Machine) {
-        guard !isHealed, chronicles.values.count(where: { $0.produced != nil }) < Simulation.producerCount,
+        guard !isHealed,
+            journalOracles.values.count(where: { $0.producedMessageCount != nil }) < Simulation.producerCount,
             let id = machine.node?.allotJournalID(at: machine.now(scheduler.now))
         else { return }
         request(.open(id, CursorRecord([0])), machine)
@@ -37,12 +40,12 @@ extension Simulation {
         var (messages, cursor) = ([ProducedMessage](), CursorRecord([last]))
         if !isHealed, random.chance(0.15) {
             cursor.isPaused = true
-        } else if last == Simulation.producedCount {
+        } else if last == Simulation.messagesPerProducer {
             cursor = CursorRecord()
         } else if !status.cursor.isPaused {
-            let count = min(random.number(1...4), Int(Simulation.producedCount - last), status.room)
+            let count = min(random.number(1...4), Int(Simulation.messagesPerProducer - last), status.remainingCapacity)
             for number in (0..<UInt8(count)).map({ last + $0 + 1 }) {
-                guard let submission = produced(number, machine) else { return }
+                guard let submission = makeProducedSubmission(number, machine) else { return }
                 messages.append(ProducedMessage(submission, cursor: [number]))
                 cursor.value = [number]
             }
@@ -50,7 +53,7 @@ extension Simulation {
         request(.append(status.journal, old: status.cursor, messages, new: cursor), machine)
     }
 
-    private func produced(_ number: UInt8, _ machine: Machine) -> Submission? {
+    private func makeProducedSubmission(_ number: UInt8, _ machine: Machine) -> Submission? {
         guard let id = machine.node?.allotMessageID(at: machine.now(scheduler.now)) else { return nil }
         nextToken += 1
         let size = random.chance(0.01) ? Node.inlineLimit + 1000 : 200
@@ -61,29 +64,29 @@ extension Simulation {
                 id: id, reversePath: sender, recipients: [recipient], content: content, submitted: scheduler.now))
         return Submission(
             id: id, envelope: Envelope(reversePath: Address(parsed: sender), recipients: [Address(parsed: recipient)]),
-            prefix: [], content: .inline(content), size: UInt64(content.count), hasEightBit: false,
-            headerFields: plan.collectsEvents ? [StoredField.events.with("")] : [])
+            addedHeaders: [], content: .inline(content), size: UInt64(content.count), hasEightBit: false,
+            headerFields: plan.collectsEvents ? [StoredField.events.encodedField("")] : [])
     }
 
     private func request(_ request: ProducerRequest, _ machine: Machine) {
-        let ticket = ticket()
+        let ticket = makeTicket()
         machine.producerTickets.insert(ticket)
         feed(machine, .producer(ticket, request))
     }
 
     /// Checks a newly committed frame against invariant 14.
-    func checkProducer(_ record: Record, of chronicle: Chronicle) {
+    func checkProducer(_ record: Record, of chronicle: JournalOracle) {
         guard plan.hasProducers, !chronicle.isDamaged else { return }
-        let (name, last) = (chronicle.id.short, chronicle.produced ?? 0)
+        let (name, last) = (chronicle.id.short, chronicle.producedMessageCount ?? 0)
         switch record {
         case .accept(let accept) where !accept.cursor.isEmpty:
             if accept.cursor != [last + 1] { fail("I14: \(name) has message \(accept.cursor) after \(last)") }
-            chronicle.produced = last + 1
+            chronicle.producedMessageCount = last + 1
             if oracle.messages[accept.id]?.answer == .unknown { oracle.messages[accept.id]?.answer = .queued }
         case .cursor(let cursor):
-            let isRight = cursor.value.isEmpty ? last == Simulation.producedCount : cursor.value == [last]
+            let isRight = cursor.value.isEmpty ? last == Simulation.messagesPerProducer : cursor.value == [last]
             if !isRight { fail("I14: \(name) has the cursor \(cursor.value) after message \(last)") }
-            (chronicle.produced, chronicle.isProducing) = (last, !cursor.value.isEmpty)
+            (chronicle.producedMessageCount, chronicle.isProducing) = (last, !cursor.value.isEmpty)
         case .retire where chronicle.isProducing: fail("I14: \(name) is retired after message \(last)")
         default: break
         }
@@ -91,17 +94,17 @@ extension Simulation {
 
     var areProducersFinished: Bool {
         !plan.hasProducers
-            || chronicles.values.allSatisfy { !$0.isProducing || $0.isDamaged || $0.isSetAside }
+            || journalOracles.values.allSatisfy { !$0.isProducing || $0.isDamaged || $0.isSalvaged }
     }
 
     /// Whether a producer has no room left. That happens when held mail fills its share of a small queue.
     var isProducerWithoutRoom: Bool {
         machines.contains { machine in
-            machine.node?.producers(at: machine.now(scheduler.now)).contains { $0.room == 0 } == true
+            machine.node?.producers(at: machine.now(scheduler.now)).contains { $0.remainingCapacity == 0 } == true
         }
     }
 
-    package var producedMessages: Int { chronicles.values.reduce(0) { $0 + Int($1.produced ?? 0) } }
+    package var producedMessages: Int { journalOracles.values.reduce(0) { $0 + Int($1.producedMessageCount ?? 0) } }
 
     /// Runs a simulation in which both producers and clients send mail. The seed determines the faults.
     package static func producing(seed: UInt64, nodes: Int, mutant: String? = nil) -> Simulation {

@@ -13,7 +13,7 @@ package struct Refusal: Hashable, Sendable {
 
     /// Parses a table of replies (tab-separated: code, enhanced code, text, provider, stage, class …). A reply with an unknown
     /// stage is used at every stage.
-    package static func read(_ table: String) -> [Refusal] {
+    package static func parseTable(_ table: String) -> [Refusal] {
         table.split(separator: "\n").dropFirst().flatMap { line -> [Refusal] in
             let fields = line.split(separator: "\t", omittingEmptySubsequences: false)
             guard fields.count > 5, let code = Int(fields[0]), (400..<600).contains(code) else { return [] }
@@ -30,9 +30,9 @@ package struct Refusal: Hashable, Sendable {
 /// Checks that an upstream's refusals of one sender never delay another sender's mail, whatever the reply and SMTP stage.
 extension Simulation {
     /// The longest that another sender's refusals may delay a message that the upstream would accept.
-    private static let longestDelay = Duration.seconds(5)
-    private static let refused = ["alerts@example.com", "shop@example.com", "news@example.org"]
-    private static let accepted = ["ann@example.com", "bob@example.org", "eve@example.net"]
+    private static let maximumCollateralDelay = Duration.seconds(5)
+    private static let refusedSenders = ["alerts@example.com", "shop@example.com", "news@example.org"]
+    private static let acceptedSenders = ["ann@example.com", "bob@example.org", "eve@example.net"]
     private static let domains = ["gmail.com", "outlook.com", "example.net", "example.org"]
 
     /// Runs a cluster whose upstreams refuse some senders, with replies drawn from `refusals`.
@@ -52,17 +52,19 @@ extension Simulation {
         for _ in 0..<2 where simulation.violation == nil {
             for index in simulation.upstreams.indices {
                 simulation.upstreams[index].refusal = random.pick(refusals)
-                simulation.upstreams[index].refusedSenders = Set(Simulation.refused.map { Array($0.utf8) })
+                simulation.upstreams[index].refusedSenders = Set(Simulation.refusedSenders.map { Array($0.utf8) })
             }
             // Send more messages than an upstream has connections, and enough to exceed every threshold on consecutive refusals.
-            for _ in 0..<30 { simulation.sendSomewhere(from: Simulation.refused, &random) }
+            for _ in 0..<30 { simulation.sendToRandomDomain(from: Simulation.refusedSenders, &random) }
             for _ in 0..<20 where simulation.violation == nil {
-                for _ in 0..<random.pick([0, 1, 5]) { simulation.sendSomewhere(from: Simulation.refused, &random) }
-                if let id = simulation.sendSomewhere(from: Simulation.accepted, &random) {
+                for _ in 0..<random.pick([0, 1, 5]) {
+                    simulation.sendToRandomDomain(from: Simulation.refusedSenders, &random)
+                }
+                if let id = simulation.sendToRandomDomain(from: Simulation.acceptedSenders, &random) {
                     isWaiting[id] = simulation.clock
                 }
                 simulation.run(for: .milliseconds(Int64.random(in: 100...1500, using: &random)))
-                simulation.checkWaiting(isWaiting)
+                simulation.checkNoCollateralDelay(isWaiting)
             }
         }
         for index in simulation.upstreams.indices { simulation.upstreams[index].refusal = nil }
@@ -72,14 +74,15 @@ extension Simulation {
 
     /// Sends a message to a new mailbox at a random domain, through a random node.
     @discardableResult
-    private func sendSomewhere(from senders: [String], _ random: inout SeededRandom) -> MessageID? {
+    private func sendToRandomDomain(from senders: [String], _ random: inout SeededRandom) -> MessageID? {
         let domain = random.pick(Simulation.domains)
         let node = Int.random(in: machines.indices, using: &random)
         return send(from: random.pick(senders), to: ["r\(nextToken)@\(domain)"], at: node)
     }
 
-    private func checkWaiting(_ messages: [MessageID: Instant]) {
-        for (id, since) in messages.sorted(by: { $0.key < $1.key }) where clock - since > Simulation.longestDelay {
+    private func checkNoCollateralDelay(_ messages: [MessageID: Instant]) {
+        for (id, since) in messages.sorted(by: { $0.key < $1.key })
+        where clock - since > Simulation.maximumCollateralDelay {
             let replies = upstreams.compactMap { $0.refusal.map { "'\($0.reply)' to \($0.stage)" } }
             return fail(
                 "\(id) waits for \((clock - since).short) because others were refused: \(replies.joined(separator: ", "))"
@@ -89,7 +92,7 @@ extension Simulation {
 
     /// Sends the refusal and returns true if the upstream refuses this sender at this stage, or has an incident there.
     func refusesSender(_ path: [UInt8]?, at stage: Refusal.Stage, _ link: Link) -> Bool {
-        if suffersIncident(at: stage, link) || hostRefuses(at: stage, link) { return true }
+        if applyIncident(at: stage, link) || hostRefuses(at: stage, link) { return true }
         let upstream = upstreams[link.upstream]
         guard let refusal = upstream.refusal, refusal.stage == stage, let path, upstream.refusedSenders.contains(path)
         else { return false }

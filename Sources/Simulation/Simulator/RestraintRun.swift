@@ -9,14 +9,14 @@ package struct RestraintRun {
     private static let deadline = Duration.seconds(15)
     private static let recoveryTime = Duration.seconds(30)
     private static let domains = ["gmail.com", "outlook.com", "yahoo.com"] + (0..<30).map { "firm\($0).example" }
-    private static let offender = "offers@tenant.example"
+    private static let offendingSender = "offers@tenant.example"
 
     private enum Situation: CaseIterable { case forbiddenContent, authoritativeVerdict, spam, slowness, outage }
 
     /// What happened to each message.
     private final class Log {
         var submitted: [(id: MessageID, at: Instant, isOffending: Bool)] = []
-        var triedAtFirst: Set<MessageID> = []
+        var triedAtFirstUpstream: Set<MessageID> = []
         var delivered: [MessageID: (at: Instant, upstream: String)] = [:]
     }
 
@@ -34,12 +34,12 @@ package struct RestraintRun {
         run.simulation.trace = trace
         switch run.situation {
         case .forbiddenContent:
-            run.playVerdicts(
+            run.playContentRejections(
                 ["Virus found: Eicar", "Blocked by DLP rule 12", "Attachment type not allowed"], at: [.eod])
         case .authoritativeVerdict:
-            run.playVerdicts(
+            run.playContentRejections(
                 ["Rejected by policy", "Message rejected as spam", "Access denied"], at: [.rcpt, .data, .eod])
-        case .spam: run.playVerdicts(["Message rejected as spam"], at: [.eod])
+        case .spam: run.playContentRejections(["Message rejected as spam"], at: [.eod])
         case .slowness: run.playSlowness()
         case .outage: run.playOutage()
         }
@@ -75,7 +75,7 @@ package struct RestraintRun {
             configuration.lease = .seconds(interval > .seconds(2) ? 30 : 10)
         }
         simulation = Simulation(scenario: configuration, nodes: nodes, turns: 30_000_000)
-        simulation.onTransaction = { [log] in if $0.upstream == "up1" { log.triedAtFirst.insert($0.message) } }
+        simulation.onTransaction = { [log] in if $0.upstream == "up1" { log.triedAtFirstUpstream.insert($0.message) } }
         simulation.onDelivery = { [log, unowned simulation] id, _, upstream in
             log.delivered[id] = log.delivered[id] ?? (simulation.clock, upstream)
         }
@@ -84,27 +84,27 @@ package struct RestraintRun {
     // MARK: Situations
 
     /// The first upstream rejects one sender's mail. That mail does not leave by another, and no other mail is affected.
-    private mutating func playVerdicts(_ texts: [String], at stages: [Refusal.Stage]) {
+    private mutating func playContentRejections(_ texts: [String], at stages: [Refusal.Stage]) {
         let refusal = Refusal(stage: random.pick(stages), reply: Reply(550, 5, 7, 1, random.pick(texts)))
         simulation.upstreams[0].refusal = refusal
-        simulation.upstreams[0].refusedSenders = [Array(Self.offender.utf8)]
+        simulation.upstreams[0].refusedSenders = [Array(Self.offendingSender.utf8)]
         let providers = domains.filter { !$0.hasPrefix("firm") } + domains.filter { $0.hasPrefix("firm") }.prefix(1)
         for node in 0..<simulation.nodeCount {
-            for domain in providers { deliverByFirst(to: domain, at: node) }
+            for domain in providers { deliverViaFirstUpstream(to: domain, at: node) }
         }
         let burst = random.pick([1, 3, 40])
         for _ in 0..<min(15, 120 / burst) {
-            send(burst, from: [Self.offender], every: .milliseconds(20))
+            send(burst, from: [Self.offendingSender], every: .milliseconds(20))
             send(1, from: senders, every: interval)
         }
         simulation.run(for: Self.deadline)
         let leaked = log.submitted.count {
-            $0.isOffending && log.triedAtFirst.contains($0.id) && log.delivered[$0.id] != nil
+            $0.isOffending && log.triedAtFirstUpstream.contains($0.id) && log.delivered[$0.id] != nil
         }
         // Ten second opinions an hour for each provider, and a quarter more by the end. In a burst, each node may use them all.
         let allowed = situation == .spam ? providers.count * (10 * simulation.nodeCount + 3) : 0
         if leaked > allowed { fail("\(leaked) messages left after '\(refusal.reply)'") }
-        checkInTime("'\(refusal.reply)' for another sender")
+        checkDeliveredInTime("'\(refusal.reply)' for another sender")
         checkNotBypassed("'\(refusal.reply)'")
     }
 
@@ -116,7 +116,7 @@ package struct RestraintRun {
         simulation.upstreams[0].incident = incident
         send(max(20, Int(Duration.seconds(20) / interval)), from: senders, every: interval)
         simulation.run(for: Self.deadline)
-        checkInTime("\(incident)")
+        checkDeliveredInTime("\(incident)")
         checkNotBypassed("\(incident)")
     }
 
@@ -125,7 +125,7 @@ package struct RestraintRun {
         if random.chance(0.7) { send(10, from: senders, every: interval) }
         let length = random.duration(
             acrossOrdersOf: .seconds(5)...(simulation.nodeCount == 1 ? .hours(12) : .minutes(30)))
-        for index in simulation.upstreams.indices { simulation.upstreams[index].incident = drawOutage() }
+        for index in simulation.upstreams.indices { simulation.upstreams[index].incident = randomOutage() }
         let recovering = random.number(0...simulation.upstreams.count - 1)
         simulation.upstreams[recovering].incident?.ends = simulation.clock + length
         let count = max(1, min(200, Int(length / interval)))
@@ -139,12 +139,12 @@ package struct RestraintRun {
         log.submitted = []
         send(interval > .seconds(2) ? 10 : 100, from: senders, every: interval)
         simulation.run(for: Self.deadline)
-        checkInTime(
+        checkDeliveredInTime(
             "\(simulation.upstreams.compactMap(\.incident)), of which number \(recovering + 1) ended after \(length.short)"
         )
     }
 
-    private mutating func drawOutage() -> Incident {
+    private mutating func randomOutage() -> Incident {
         let symptoms: [Incident.Symptom] = [
             .reply(Reply(451, 4, 3, 0, "Temporary service failure")),
             .reply(Reply(421, 4, 3, 2, "Service not available")),
@@ -166,7 +166,7 @@ package struct RestraintRun {
     }
 
     /// Sends ordinary mail until the first upstream has delivered some.
-    private func deliverByFirst(to domain: String, at node: Int) {
+    private func deliverViaFirstUpstream(to domain: String, at node: Int) {
         let before = log.submitted.count
         for _ in 0..<100 where !log.submitted[before...].contains(where: { log.delivered[$0.id]?.upstream == "up1" }) {
             submit(from: senders[0], to: domain, at: node)
@@ -178,10 +178,10 @@ package struct RestraintRun {
         guard let id = simulation.send(from: sender, to: ["r\(simulation.nextToken)@\(domain)"], at: node) else {
             return
         }
-        log.submitted.append((id, simulation.clock, sender == Self.offender))
+        log.submitted.append((id, simulation.clock, sender == Self.offendingSender))
     }
 
-    private func checkInTime(_ cause: String) {
+    private func checkDeliveredInTime(_ cause: String) {
         let ordinary = log.submitted.filter { !$0.isOffending && !simulation.unansweredByIncident.contains($0.id) }
         let late = ordinary.filter { message in
             log.delivered[message.id].map { $0.at - message.at > Self.deadline } ?? true
@@ -191,7 +191,7 @@ package struct RestraintRun {
     }
 
     private func checkNotBypassed(_ cause: String) {
-        if let name = simulation.ejected.min() { fail("\(name) is ejected after \(cause)") }
+        if let name = simulation.ejectedUpstreams.min() { fail("\(name) is ejected after \(cause)") }
         let moved = log.submitted.count { !$0.isOffending && log.delivered[$0.id]?.upstream != "up1" }
         if hasTiers, moved > 0 { fail("\(moved) ordinary messages used a fallback after \(cause)") }
     }

@@ -33,11 +33,11 @@ struct PeerTraffic {
 /// The traffic between the nodes of a healthy cluster that keeps three copies of each message.
 package struct Scaling: Sendable {
     /// The traffic that one idle node sends per second.
-    package let idle: Traffic
+    package let idleTrafficPerSecond: Traffic
     /// The traffic of all nodes for one small message, from its acceptance to its delivery.
-    package let mail: Traffic
-    /// Like `mail`, for a message with an idempotency key.
-    package let mailWithKey: Traffic
+    package let trafficPerMail: Traffic
+    /// Like `trafficPerMail`, for a message with an idempotency key.
+    package let trafficPerKeyedMail: Traffic
     /// The first invariant that the run violated.
     package let violation: String?
 
@@ -51,9 +51,10 @@ package struct Scaling: Sendable {
         // The first messages open connections to the upstream.
         _ = simulation.trafficPerMail(hasKey: false)
         let seconds = 4
-        idle = simulation.traffic { simulation.run(for: .seconds(seconds)) }.heartbeats / (nodes * seconds)
-        mail = simulation.trafficPerMail(hasKey: false)
-        mailWithKey = simulation.trafficPerMail(hasKey: true)
+        idleTrafficPerSecond =
+            simulation.traffic { simulation.run(for: .seconds(seconds)) }.heartbeats / (nodes * seconds)
+        trafficPerMail = simulation.trafficPerMail(hasKey: false)
+        trafficPerKeyedMail = simulation.trafficPerMail(hasKey: true)
         violation = simulation.violation
     }
 }

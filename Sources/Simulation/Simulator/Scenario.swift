@@ -5,7 +5,7 @@ package import SMTP
 /// The interface for scripted scenarios. A test decides what happens and when, and all checks of a random run still
 /// apply.
 extension Simulation {
-    package struct Begun: Sendable {
+    package struct StartedTransaction: Sendable {
         package var message: MessageID
         package var upstream: String
         package var recipients: Int
@@ -24,8 +24,8 @@ extension Simulation {
     ) {
         var plan = Plan(seed: configuration.seed, duration: .zero, messages: 0, configuration: configuration)
         plan.nodes = nodes
-        if let wire { plan.wire = wire }
-        plan.mostTurns = turns
+        if let wire { plan.upstreamLatency = wire }
+        plan.turnLimitOverride = turns
         self.init(plan)
         start()
         // Run until the nodes accept mail.
@@ -46,7 +46,7 @@ extension Simulation {
         let letter = ClientMessage(
             token: nextToken, sender: sender.map { Array($0.utf8) }, recipients: recipients.map { Array($0.utf8) },
             size: 200, isEightBit: random.chance(0.2), tries: 0)
-        letter.isNamed = true
+        letter.hasMessageIDAndDate = true
         letter.hasKey = hasKey
         letter.mayStream = mayStream
         let id = submit(letter, to: machines[node])
@@ -68,7 +68,9 @@ extension Simulation {
         step(machines[node])
     }
 
-    package func ask(_ verb: Command.Verb, _ id: MessageID, recipients: Set<Int>? = nil, keptFor: Duration? = nil) {
+    package func issueCommand(
+        _ verb: Command.Verb, _ id: MessageID, recipients: Set<Int>? = nil, keptFor: Duration? = nil
+    ) {
         var command = Command(verb, id, by: "test")
         command.keptFor = keptFor
         command.recipients = recipients
@@ -77,7 +79,7 @@ extension Simulation {
     }
 
     /// Sets the upstream's faults, each with its probability per opportunity.
-    package func set(_ upstream: String, _ faults: [Fault: Double]) {
+    package func setFaults(_ upstream: String, _ faults: [Fault: Double]) {
         guard let index = upstreams.firstIndex(where: { $0.name == upstream }) else { return }
         setFaultProfile(index, SimulatedUpstream.FaultProfile(faults: faults))
     }
@@ -88,18 +90,22 @@ extension Simulation {
     /// Makes the upstream reject a recipient domain with `reply`, at RCPT or at the final dot. Nil lifts the block.
     package func block(_ upstream: String, at domain: String, with reply: Reply?, isAtDot: Bool = false) {
         guard let index = upstreams.firstIndex(where: { $0.name == upstream }) else { return }
-        if isAtDot { upstreams[index].blocksAtDot[domain] = reply } else { upstreams[index].blocks[domain] = reply }
-        say("\(upstream) \(reply == nil ? "takes mail for" : "refuses") \(domain)")
+        if isAtDot {
+            upstreams[index].blockedDomainRepliesAtDot[domain] = reply
+        } else {
+            upstreams[index].blockedDomainReplies[domain] = reply
+        }
+        logTrace("\(upstream) \(reply == nil ? "takes mail for" : "refuses") \(domain)")
     }
 
     /// Makes the upstream report, after `time`, that it cannot reach this recipient domain. Nil makes it reachable
     /// again.
     package func setUnreachable(_ domain: String, at upstream: String, after time: Duration?) {
         guard let index = upstreams.firstIndex(where: { $0.name == upstream }) else { return }
-        upstreams[index].unreachable[domain] = time
+        upstreams[index].unreachableDomainDelays[domain] = time
     }
 
-    package func stepWall(by step: Duration, at node: Int = 0) { jumpWall(of: machines[node], by: step) }
+    package func stepWallClock(by step: Duration, at node: Int = 0) { jumpWallClock(of: machines[node], by: step) }
 
     package func status(of node: Int = 0) -> NodeStatus? {
         machines[node].node?.status(at: machines[node].now(scheduler.now))
@@ -117,7 +123,9 @@ extension Simulation {
 
     /// The number of messages that a client resent and that were delivered under more than one id.
     package var sentTwice: Int {
-        submittedMessages.count { letter in letter.isNamed && letter.ids.count { deliveries(of: $0) > 0 } > 1 }
+        submittedMessages.count { letter in
+            letter.hasMessageIDAndDate && letter.ids.count { deliveries(of: $0) > 0 } > 1
+        }
     }
 
     package func isFinished(_ id: MessageID) -> Bool { oracle.messages[id]?.isFinished ?? false }
@@ -131,7 +139,7 @@ extension Simulation {
     package func crash(_ kind: Fault, at node: Int = 0) { crash(kind, machines[node]) }
 
     /// Kills the node, which stays down until `start`.
-    package func kill(_ node: Int) { die(machines[node], losing: .nothing, restarts: false) }
+    package func kill(_ node: Int) { killProcess(machines[node], losing: .nothing, restarts: false) }
 
     package func start(_ node: Int) { boot(machines[node]) }
 
@@ -145,8 +153,8 @@ extension Simulation {
     package func wipe(_ node: Int) { wipe(machines[node], keepsFormer: false) }
 
     /// The operator declares these disks permanently lost, and the node continues without their votes.
-    package func giveUp(_ disks: [ReplicaID], at node: Int) {
-        let ticket = ticket()
+    package func declareDisksLost(_ disks: [ReplicaID], at node: Int) {
+        let ticket = makeTicket()
         machines[node].recordTickets[ticket] = "given up"
         feed(machines[node], .giveUp(ticket, disks))
         step(machines[node])
@@ -154,7 +162,7 @@ extension Simulation {
 
     /// Partitions these nodes from the others. An empty set ends the partition.
     package func cutOff(_ nodes: Set<Int>) {
-        network.repair()
+        network.removePartitions()
         for a in machines.indices {
             for b in machines.indices where nodes.contains(a) != nodes.contains(b) { network.isCut[a][b] = true }
         }

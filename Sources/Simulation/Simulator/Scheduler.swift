@@ -42,12 +42,12 @@ struct Scheduler {
         let last = heap.removeLast()
         if !heap.isEmpty {
             heap[0] = last
-            sink()
+            siftDown()
         }
         return first.action
     }
 
-    private mutating func sink() {
+    private mutating func siftDown() {
         var index = 0
         while true {
             var least = index

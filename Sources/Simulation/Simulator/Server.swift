@@ -6,24 +6,24 @@ import SMTP
 extension Simulation {
     func greet(_ link: Link) {
         let upstream = link.upstream
-        if suffersIncident(at: nil, link) || hostRefuses(at: nil, link) { return }
-        if strikes(.hang, upstream) { return link.server.phase = .silent }
-        if strikes(.drop, upstream) { return hangUp(link) }
-        if strikes(.greetPermanent, upstream) {
-            reply(answer(554, 5, 7, 1, "you are blocked here"), link)
+        if applyIncident(at: nil, link) || hostRefuses(at: nil, link) { return }
+        if rollUpstreamFault(.hang, upstream) { return link.server.phase = .silent }
+        if rollUpstreamFault(.drop, upstream) { return hangUp(link) }
+        if rollUpstreamFault(.greetPermanent, upstream) {
+            reply(makeReply(554, 5, 7, 1, "you are blocked here"), link)
             return hangUp(link)
         }
-        if strikes(.greetTransient, upstream) {
-            reply(answer(421, 4, 7, 0, "too many connections"), link)
+        if rollUpstreamFault(.greetTransient, upstream) {
+            reply(makeReply(421, 4, 7, 0, "too many connections"), link)
             return hangUp(link)
         }
         reply(Reply(220, text: Array("\(upstreams[upstream].name) ESMTP".utf8)), link)
-        scheduleStaleness(link)
+        scheduleIdleClose(link)
     }
 
     /// Injects the fault of an upstream that closes an idle connection at a random time.
-    private func scheduleStaleness(_ link: Link) {
-        guard strikes(.staleConnection, link.upstream) else { return }
+    private func scheduleIdleClose(_ link: Link) {
+        guard rollUpstreamFault(.staleConnection, link.upstream) else { return }
         let wait = random.duration(acrossOrdersOf: .milliseconds(10)...(.seconds(10)))
         scheduler.after(wait) { [unowned self] in
             guard link.server.phase == .commands, !link.server.hasMail else { return }
@@ -32,19 +32,19 @@ extension Simulation {
         }
     }
 
-    func arrive(_ item: ToServer, _ link: Link) {
-        if barrier(link) == .blackHole { swallow(link) }
-        guard link.server.phase != .over, violation == nil else { return }
+    func receiveAtServer(_ item: ToServer, _ link: Link) {
+        if barrier(link) == .blackHole { dropPacket(link) }
+        guard link.server.phase != .closed, violation == nil else { return }
         switch item {
         case .end:
-            link.server.phase = .over
+            link.server.phase = .closed
             return
         case .handshake:
-            if strikes(.failTLS, link.upstream) { return hangUp(link) }
+            if rollUpstreamFault(.failTLS, link.upstream) { return hangUp(link) }
             link.server.reset()
             link.server.buffer = []
-            later(wire(), link) { [unowned self] in
-                act(link) { session, actions in session.handle(.tlsStarted, &actions) }
+            scheduleAfter(randomUpstreamLatency(), link) { [unowned self] in
+                driveSession(link) { session, actions in session.handle(.tlsStarted, &actions) }
             }
             return
         case .bytes(let bytes): link.server.buffer += bytes
@@ -52,75 +52,75 @@ extension Simulation {
             guard link.server.phase == .content else { return }
             link.server.content += bytes
             link.server.transaction = transaction
-            if strikes(.contentRefused, link.upstream) {
-                refuse(link, answer(552, 5, 3, 4, "that is too much"))
+            if rollUpstreamFault(.contentRefused, link.upstream) {
+                refuse(link, makeReply(552, 5, 3, 4, "that is too much"))
                 return hangUp(link)
             }
         case .chunk(let bytes, let transaction):
             guard link.server.phase == .commands else { return }
-            chunk(bytes, transaction, link)
+            handleBDAT(bytes, transaction, link)
         case .dot(let transaction):
             guard link.server.phase == .content else { return }
             link.server.transaction = transaction
-            finalDot(link)
+            handleFinalDot(link)
         }
         serve(link)
     }
 
     private func serve(_ link: Link) {
-        while link.server.phase == .commands || link.server.phase == .content, let line = link.server.line() {
+        while link.server.phase == .commands || link.server.phase == .content, let line = link.server.popLine() {
             if link.server.phase == .content {
                 // A dot arrives as plain bytes only after a DATA without recipients; otherwise it is a `.dot` item.
-                if line == [0x2e] { finalDot(link) }
+                if line == [0x2e] { handleFinalDot(link) }
                 continue
             }
-            command(line, link)
+            handleSMTPCommand(line, link)
         }
     }
 
-    private func command(_ line: [UInt8], _ link: Link) {
+    private func handleSMTPCommand(_ line: [UInt8], _ link: Link) {
         let text = String(decoding: line, as: UTF8.self)
-        say("\(link.name) ⇒ \(text)")
+        logTrace("\(link.name) ⇒ \(text)")
         let upstream = link.upstream
         if text == "QUIT" {
-            reply(answer(221, 2, 0, 0, "bye"), link)
+            reply(makeReply(221, 2, 0, 0, "bye"), link)
             return hangUp(link)
         }
-        if strikes(.hang, upstream) { return link.server.phase = .silent }
-        if strikes(.drop, upstream) { return hangUp(link) }
-        if strikes(.close421, upstream) {
-            reply(answer(421, 4, 3, 2, "shutting down"), link)
+        if rollUpstreamFault(.hang, upstream) { return link.server.phase = .silent }
+        if rollUpstreamFault(.drop, upstream) { return hangUp(link) }
+        if rollUpstreamFault(.close421, upstream) {
+            reply(makeReply(421, 4, 3, 2, "shutting down"), link)
             return hangUp(link)
         }
-        if strikes(.nonsense, upstream) {
+        if rollUpstreamFault(.nonsense, upstream) {
             // Never use a code that would mean success for this command.
             return reply(Reply(text == "DATA" ? 299 : 399, text: Array("indeed?".utf8)), link)
         }
         if text.hasPrefix("EHLO") || text.hasPrefix("HELO") {
-            ehlo(link, isExtended: text.hasPrefix("E"))
+            handleEHLO(link, isExtended: text.hasPrefix("E"))
         } else if text == "STARTTLS" {
-            reply(answer(220, 2, 0, 0, "go ahead"), link)
+            reply(makeReply(220, 2, 0, 0, "go ahead"), link)
         } else if text == "RSET" {
             link.server.reset()
-            reply(answer(250, 2, 0, 0, "ok"), link)
+            reply(makeReply(250, 2, 0, 0, "ok"), link)
         } else if text.hasPrefix("MAIL FROM:<") {
-            mail(line, link)
+            handleMAIL(line, link)
         } else if text.hasPrefix("RCPT TO:<") {
-            recipient(line, link)
+            handleRCPT(line, link)
         } else if text == "DATA" {
-            data(link)
+            handleDATA(link)
         } else {
             fail("the session says '\(text)'")
         }
     }
 
-    private func ehlo(_ link: Link, isExtended: Bool) {
-        if isExtended, strikes(.refuseEHLO, link.upstream) {
-            return reply(random.pick([answer(502, 5, 5, 1, "what?"), answer(451, 4, 3, 0, "not now")]), link)
+    private func handleEHLO(_ link: Link, isExtended: Bool) {
+        if isExtended, rollUpstreamFault(.refuseEHLO, link.upstream) {
+            return reply(random.pick([makeReply(502, 5, 5, 1, "what?"), makeReply(451, 4, 3, 0, "not now")]), link)
         }
         var offers = upstreams[link.upstream].capabilities
         if case .limitsRecipients(let limit) = internet.behaviour(of: link.host) { offers.recipientLimit = limit }
-        if !isExtended { upstreams[link.upstream].offerNothing() }
+        if !isExtended { upstreams[link.upstream].recordHELOFallback() }
         link.server.offers = isExtended ? offers : Capabilities()
         var lines = [upstreams[link.upstream].name]
         if isExtended {
@@ -148,19 +148,19 @@ extension Simulation {
         }
     }
 
-    private func mail(_ line: [UInt8], _ link: Link) {
-        let path = bracketed(line)
+    private func handleMAIL(_ line: [UInt8], _ link: Link) {
+        let path = addressInAngleBrackets(line)
         let upstream = link.upstream
         if refusesSender(path, at: .mail, link) { return }
-        if strikes(.mailTransient, upstream) { return reply(answer(451, 4, 3, 0, "not now"), link) }
-        if strikes(.mailRights, upstream) {
+        if rollUpstreamFault(.mailTransient, upstream) { return reply(makeReply(451, 4, 3, 0, "not now"), link) }
+        if rollUpstreamFault(.mailRights, upstream) {
             // With direct delivery, this reply is final for the transaction's recipients.
             if upstreams[upstream].settings.kind == .mx { markRefused(from: path, link) }
-            return reply(answer(550, 5, 7, 0, "authentication required"), link)
+            return reply(makeReply(550, 5, 7, 0, "authentication required"), link)
         }
-        if strikes(.mailPermanent, upstream) {
+        if rollUpstreamFault(.mailPermanent, upstream) {
             markRefused(from: path, link)
-            return reply(answer(550, 5, 1, 8, "not this sender"), link)
+            return reply(makeReply(550, 5, 1, 8, "not this sender"), link)
         }
         link.server.reset()
         link.server.hasMail = true
@@ -168,7 +168,7 @@ extension Simulation {
         let words = String(decoding: line, as: UTF8.self).split(separator: " ")
         link.server.isEightBit = words.contains("BODY=8BITMIME")
         link.server.isInternationalized = words.contains("SMTPUTF8")
-        link.server.isProtected = words.contains("REQUIRETLS")
+        link.server.requiresTLS = words.contains("REQUIRETLS")
         let offers = link.server.offers
         for word in words.dropFirst(2) {
             let isKnown =
@@ -181,99 +181,102 @@ extension Simulation {
                 }
             if !isKnown { fail("MAIL has \(word), which \(upstreams[upstream].name) does not offer") }
         }
-        if let limit = offers.messageLimit, link.server.completed >= limit {
+        if let limit = offers.messageLimit, link.server.completedTransactionCount >= limit {
             fail("more transactions than LIMITS says")
         }
-        reply(answer(250, 2, 1, 0, "ok"), link)
+        reply(makeReply(250, 2, 1, 0, "ok"), link)
     }
 
-    private func recipient(_ line: [UInt8], _ link: Link) {
-        let address = bracketed(line)
+    private func handleRCPT(_ line: [UInt8], _ link: Link) {
+        let address = addressInAngleBrackets(line)
         let upstream = link.upstream
-        guard link.server.hasMail else { return reply(answer(503, 5, 5, 1, "MAIL first"), link) }
+        guard link.server.hasMail else { return reply(makeReply(503, 5, 5, 1, "MAIL first"), link) }
         if refusesSender(link.server.reversePath, at: .rcpt, link) { return }
         if hostRefuses(address, link) { return }
         if barrier(link) == .blockedAtRecipient {
-            return reply(answer(554, 5, 7, 1, "<relay[192.0.2.7]>: Client host rejected: Access denied"), link)
+            return reply(makeReply(554, 5, 7, 1, "<relay[192.0.2.7]>: Client host rejected: Access denied"), link)
         }
         if barrier(link) == .blocklisted {
             let text = "Service unavailable; Client host [192.0.2.7] blocked using zen.spamhaus.org"
             markRefused(address, link)
-            return reply(answer(554, 5, 7, 1, text), link)
+            return reply(makeReply(554, 5, 7, 1, text), link)
         }
-        if address.starts(with: "dead".utf8) || strikes(.recipientPermanent, upstream) {
+        if address.starts(with: "dead".utf8) || rollUpstreamFault(.recipientPermanent, upstream) {
             markRefused(address, link)
-            return reply(answer(550, 5, 1, 1, "no such user"), link)
+            return reply(makeReply(550, 5, 1, 1, "no such user"), link)
         }
-        if let domain = text(address).split(separator: "@").last, let block = upstreams[upstream].blocks[String(domain)]
+        if let domain = text(address).split(separator: "@").last,
+            let block = upstreams[upstream].blockedDomainReplies[String(domain)]
         {
             if block.isPermanent { markRefused(address, link) }
             return reply(block, link)
         }
-        if strikes(.recipientTransient, upstream) { return reply(answer(450, 4, 2, 1, "busy"), link) }
+        if rollUpstreamFault(.recipientTransient, upstream) { return reply(makeReply(450, 4, 2, 1, "busy"), link) }
         let domain = String(decoding: address.suffix(from: (address.lastIndex(of: 0x40) ?? -1) + 1), as: UTF8.self)
-        if let time = upstreams[upstream].unreachable[domain] {
-            return reply(answer(451, 4, 4, 1, "no answer from its hosts"), link, after: time)
+        if let time = upstreams[upstream].unreachableDomainDelays[domain] {
+            return reply(makeReply(451, 4, 4, 1, "no answer from its hosts"), link, after: time)
         }
-        if domain == "d0.example.net", strikes(.domainDown, upstream) {
-            return reply(answer(451, 4, 4, 1, "no answer from its hosts"), link)
+        if domain == "d0.example.net", rollUpstreamFault(.domainDown, upstream) {
+            return reply(makeReply(451, 4, 4, 1, "no answer from its hosts"), link)
         }
-        if strikes(.tooManyRecipients, upstream) {
+        if rollUpstreamFault(.tooManyRecipients, upstream) {
             return reply(
                 random.chance(0.5) ? Reply(452, 4, 5, 3, "too many") : Reply(452, text: Array("too many".utf8)), link)
         }
         link.server.recipients.append(address)
         let parameters = text(line).drop { $0 != ">" }.dropFirst(2)
-        link.server.asked[address] = String(parameters)
+        link.server.recipientParameters[address] = String(parameters)
         if !parameters.isEmpty, !link.server.offers.dsn { fail("RCPT has \(parameters), which nobody offers") }
         if let limit = link.server.offers.recipientLimit, link.server.recipients.count > limit {
             fail("more recipients than LIMITS says")
         }
         let domains = Set(link.server.recipients.map { text($0).split(separator: "@").last })
         if let limit = link.server.offers.domainLimit, domains.count > limit { fail("more domains than LIMITS says") }
-        reply(answer(250, 2, 1, 5, "ok"), link)
+        reply(makeReply(250, 2, 1, 5, "ok"), link)
     }
 
-    private func data(_ link: Link) {
+    private func handleDATA(_ link: Link) {
         let upstream = link.upstream
-        guard link.server.hasMail else { return reply(answer(503, 5, 5, 1, "MAIL first"), link) }
+        guard link.server.hasMail else { return reply(makeReply(503, 5, 5, 1, "MAIL first"), link) }
         guard !link.server.recipients.isEmpty else {
             // Real servers reply to DATA without valid recipients with either 554 or 354 (RFC 2920 §3.1).
-            if random.chance(0.8) { return reply(answer(554, 5, 5, 1, "no valid recipients"), link) }
+            if random.chance(0.8) { return reply(makeReply(554, 5, 5, 1, "no valid recipients"), link) }
             link.server.phase = .content
             return reply(Reply(354, text: Array("go ahead".utf8)), link)
         }
         if refusesSender(link.server.reversePath, at: .data, link) { return }
-        if strikes(.dataTransient, upstream) { return reply(answer(451, 4, 3, 0, "not now"), link) }
-        if strikes(.dataPermanent, upstream) { return refuse(link, answer(554, 5, 7, 1, "no")) }
+        if rollUpstreamFault(.dataTransient, upstream) { return reply(makeReply(451, 4, 3, 0, "not now"), link) }
+        if rollUpstreamFault(.dataPermanent, upstream) { return refuse(link, makeReply(554, 5, 7, 1, "no")) }
         link.server.phase = .content
         reply(Reply(354, text: Array("go ahead".utf8)), link)
     }
 
-    private func chunk(_ bytes: [UInt8], _ transaction: Transaction, _ link: Link) {
+    private func handleBDAT(_ bytes: [UInt8], _ transaction: Transaction, _ link: Link) {
         guard link.server.hasMail, !link.server.recipients.isEmpty else {
-            return reply(answer(503, 5, 5, 1, "recipients first"), link)
+            return reply(makeReply(503, 5, 5, 1, "recipients first"), link)
         }
         if refusesSender(link.server.reversePath, at: .data, link) { return }
-        if strikes(.dataTransient, link.upstream) { return reply(answer(451, 4, 3, 0, "not now"), link) }
-        if strikes(.dataPermanent, link.upstream) { return refuse(link, answer(554, 5, 7, 1, "no")) }
+        if rollUpstreamFault(.dataTransient, link.upstream) { return reply(makeReply(451, 4, 3, 0, "not now"), link) }
+        if rollUpstreamFault(.dataPermanent, link.upstream) { return refuse(link, makeReply(554, 5, 7, 1, "no")) }
         link.server.phase = .content
         link.server.content = bytes
         link.server.transaction = transaction
-        reply(answer(250, 2, 0, 0, "go on"), link)
+        reply(makeReply(250, 2, 0, 0, "go on"), link)
     }
 
-    private func finalDot(_ link: Link) {
+    private func handleFinalDot(_ link: Link) {
         let upstream = link.upstream
         defer {
             if link.server.phase == .content { link.server.phase = .commands }
-            link.server.completed += 1
+            link.server.completedTransactionCount += 1
             link.server.reset()
         }
-        guard !link.server.recipients.isEmpty else { return reply(answer(554, 5, 5, 1, "no valid recipients"), link) }
+        guard !link.server.recipients.isEmpty else {
+            return reply(makeReply(554, 5, 5, 1, "no valid recipients"), link)
+        }
         if refusesSender(link.server.reversePath, at: .eod, link) { return }
         let domains = link.server.recipients.compactMap { text($0).split(separator: "@").last.map(String.init) }
-        if let block = domains.lazy.compactMap({ self.upstreams[upstream].blocksAtDot[$0] }).first {
+        if let block = domains.lazy.compactMap({ self.upstreams[upstream].blockedDomainRepliesAtDot[$0] }).first {
             return refuse(link, block)
         }
         let now = scheduler.now
@@ -281,33 +284,34 @@ extension Simulation {
         if upstreams[upstream].busyUntil.count >= upstreams[upstream].concurrencyLimit {
             return reply(Reply(432, 4, 3, 2, "Concurrent connections limit exceeded"), link)
         }
-        if strikes(.drop, upstream) {
+        if rollUpstreamFault(.drop, upstream) {
             if random.chance(0.5) { accept(link) }
             return hangUp(link)
         }
-        if strikes(.dotLost, upstream) { return link.server.phase = .silent }
-        if strikes(.dotUnanswered, upstream) {
+        if rollUpstreamFault(.dotLost, upstream) { return link.server.phase = .silent }
+        if rollUpstreamFault(.dotUnanswered, upstream) {
             accept(link)
             if random.chance(0.5) { return hangUp(link) }
             return link.server.phase = .silent
         }
-        if strikes(.dotTransient, upstream) {
-            return reply(random.pick([answer(451, 4, 3, 0, "not now"), answer(421, 4, 3, 2, "shutting down")]), link)
+        if rollUpstreamFault(.dotTransient, upstream) {
+            return reply(
+                random.pick([makeReply(451, 4, 3, 0, "not now"), makeReply(421, 4, 3, 2, "shutting down")]), link)
         }
-        if strikes(.dotPermanent, upstream) {
-            return refuse(link, answer(554, 5, 7, 1, "we do not want it"), after: dotDelay ?? .zero)
+        if rollUpstreamFault(.dotPermanent, upstream) {
+            return refuse(link, makeReply(554, 5, 7, 1, "we do not want it"), after: dotDelay ?? .zero)
         }
         accept(link)
-        let longest = strikes(.dotSlow, upstream) ? plan.longestReply : .milliseconds(50)
+        let longest = rollUpstreamFault(.dotSlow, upstream) ? plan.maximumReplyDelay : .milliseconds(50)
         let work = dotDelay ?? random.duration(acrossOrdersOf: max(.microseconds(100), longest / 50)...longest)
         upstreams[upstream].busyUntil.append(now + work)
-        reply(answer(250, 2, 0, 0, "taken"), link, after: work)
+        reply(makeReply(250, 2, 0, 0, "taken"), link, after: work)
     }
 
     /// Counts the message as delivered, whether or not the reply reaches the node.
     private func accept(_ link: Link) {
         guard let transaction = link.server.transaction else { return fail("a dot that nobody wrote") }
-        received(transaction, link.server, upstream: link.upstream)
+        recordDelivery(transaction, link.server, upstream: link.upstream)
     }
 
     private func refuse(_ link: Link, _ reply: Reply, after work: Duration = .zero) {
@@ -316,7 +320,7 @@ extension Simulation {
     }
 
     private func markRefused(_ address: [UInt8], _ link: Link) {
-        upstreams[link.upstream].everRejected.insert(address)
+        upstreams[link.upstream].rejectedAddresses.insert(address)
         for transaction in link.transactions.values
         where transaction.request.recipients.contains(where: { $0.bytes == address }) {
             markRefused(transaction.message, address)
@@ -328,13 +332,13 @@ extension Simulation {
         oracle.messages[id]?.recipients[index].isRefused = true
     }
 
-    private func answer(
+    private func makeReply(
         _ code: Int, _ class: UInt8, _ subject: UInt16, _ detail: UInt16, _ text: String
     ) -> Reply {
         random.chance(0.7) ? Reply(code, `class`, subject, detail, text) : Reply(code, text: Array(text.utf8))
     }
 
-    private func bracketed(_ line: [UInt8]) -> [UInt8] {
+    private func addressInAngleBrackets(_ line: [UInt8]) -> [UInt8] {
         guard let open = line.firstIndex(of: 0x3c), let close = line.lastIndex(of: 0x3e), open < close else {
             return []
         }

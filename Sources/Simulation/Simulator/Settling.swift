@@ -16,13 +16,13 @@ extension Simulation {
             runUntilQuiet("after what was held was released")
         }
         if !areProducersFinished { fail("I14: a producer has not finished after all mail was released") }
-        finish()
+        runFinalChecks()
     }
 
     private func runUntilQuiet(_ when: String) {
         // A due time that was set under an earlier retry schedule still applies.
         let retry = machines.flatMap(\.configuration.retry) + plan.configuration.retry
-        let timeout = (retry.max() ?? .hours(1)) * 3 + plan.longestSettling
+        let timeout = (retry.max() ?? .hours(1)) * 3 + plan.maximumSettlingTime
         // A large backlog on one slow connection may need longer, so continue while the remaining work shrinks.
         var left = Int.max
         while violation == nil, !isQuiet {
@@ -31,7 +31,7 @@ extension Simulation {
             left = work
             turnUntilQuiet(before: scheduler.now + timeout)
         }
-        totals.simulated = scheduler.now - Simulation.beginning
+        totals.simulatedTime = scheduler.now - Simulation.beginning
         guard violation == nil, !isQuiet else { return }
         fail(whyNotQuiet(when))
     }
@@ -39,7 +39,7 @@ extension Simulation {
     /// The number of unfinished recipients. Those that can still cause a bounce count twice, so that the number falls even when a
     /// failed recipient is replaced by the recipient of its bounce.
     private var workLeft: Int {
-        oracle.order.reduce(0) { sum, id in
+        oracle.messageIDsInOrder.reduce(0) { sum, id in
             guard isPending(id), let message = oracle.messages[id] else { return sum }
             let recipients = max(1, message.recipients.count { $0.final == nil })
             return sum + recipients * (message.reversePath == nil ? 1 : 2)
@@ -49,7 +49,7 @@ extension Simulation {
     private func turnUntilQuiet(before end: Instant) {
         var turns = 0
         while violation == nil, let action = scheduler.next(before: end) {
-            turn(action)
+            runTurn(action)
             turns += 1
             if turns % 16 == 0, isQuiet { return }
         }
@@ -62,7 +62,7 @@ extension Simulation {
                 return "the client of \(sent.id.short), ticket \(ticket.number), has no answer \(when)"
             }
         }
-        let stuck = oracle.order.filter { isPending($0) }
+        let stuck = oracle.messageIDsInOrder.filter { isPending($0) }
         if !stuck.isEmpty {
             let states = stuck.prefix(5).map { id in
                 guard let status = status(of: id) else { return "\(id.short) unknown to the nodes" }
@@ -71,10 +71,10 @@ extension Simulation {
             }
             return "I10: \(stuck.count) messages are still queued \(when): \(states.joined(separator: ", "))"
         }
-        for id in chronicles.keys.sorted() {
+        for id in journalOracles.keys.sorted() {
             if let why = whyUnsettled(id) { return "I10: \(why) \(when)" }
         }
-        if let machine = machines.first(where: { !knowsAll($0) }) {
+        if let machine = machines.first(where: { !seesAllNodesAlive($0) }) {
             return "I10: \(machine.name) has not met all others \(when)"
         }
         if !areProducersFinished { return "I14: a producer has not finished \(when)" }
@@ -85,38 +85,40 @@ extension Simulation {
 
     /// The messages that are held for the operator, according to the oracle or to the node.
     private var heldMessages: [MessageID] {
-        oracle.order.filter { id in
+        oracle.messageIDsInOrder.filter { id in
             guard let message = oracle.messages[id] else { return false }
             if message.isHeld, !message.isFinished { return true }
-            return machines.count == 1 && status(of: id)?.hasHeld == true
+            return machines.count == 1 && status(of: id)?.hasHeldRecipient == true
         }
     }
 
     /// Whether all work is done, apart from held messages.
     private var isQuiet: Bool {
         machines.allSatisfy { $0.isLive && $0.disk.isIdle && $0.submissions.isEmpty && $0.inbox.isEmpty }
-            && isFinalized && machines.allSatisfy { knowsAll($0) } && oracle.order.allSatisfy { !isPending($0) }
-            && chronicles.keys.allSatisfy { whyUnsettled($0) == nil } && areEventsCollected && areReportsSettled
+            && isFinalized && machines.allSatisfy { seesAllNodesAlive($0) }
+            && oracle.messageIDsInOrder.allSatisfy { !isPending($0) }
+            && journalOracles.keys.allSatisfy { whyUnsettled($0) == nil } && areEventsCollected && areReportsSettled
             && (areProducersFinished || isProducerWithoutRoom && !heldMessages.isEmpty)
     }
 
     /// Whether the node sees all machines as alive. Until then it may list another node's messages as its own.
-    private func knowsAll(_ machine: Machine) -> Bool {
-        let live = machine.borrow { $0.live(at: machine.now(scheduler.now)) } ?? []
+    private func seesAllNodesAlive(_ machine: Machine) -> Bool {
+        let live = machine.withNode { $0.live(at: machine.now(scheduler.now)) } ?? []
         return machines.allSatisfy { live.contains($0.replica) }
     }
 
     /// Whether the message must still make progress without an operator's action.
     private func isPending(_ id: MessageID) -> Bool {
         guard let message = oracle.messages[id] else { return false }
-        if message.isDamaged { return status(of: id)?.hasHeld == false }
-        return (message.isPromised || !message.journals.isEmpty) && message.isPending
+        if message.isDamaged { return status(of: id)?.hasHeldRecipient == false }
+        return (message.isDeliveryOwed || !message.journals.isEmpty) && message.isPending
     }
 
     /// Invariant 10: every journal must have an owner and whole, current copies, and a retired one must be deleted.
     /// Returns what is still wrong with this journal, or nil.
     private func whyUnsettled(_ id: JournalID) -> String? {
-        guard let chronicle = chronicles[id], !chronicle.committed.isEmpty, !chronicle.isDamaged, !chronicle.isSetAside
+        guard let chronicle = journalOracles[id], !chronicle.committed.isEmpty, !chronicle.isDamaged,
+            !chronicle.isSalvaged
         else { return nil }
         if chronicle.isRetired {
             // A disk that got a copy but was removed before it became a replica may keep that copy, which has no vote.
@@ -141,14 +143,14 @@ extension Simulation {
     }
 
     /// The final checks: the copies agree, every accepted message is finished, and the queues are empty.
-    private func finish() {
+    private func runFinalChecks() {
         guard violation == nil else { return }
         checkCopies()
-        if let command = oracle.refused.intersection(oracle.carriedOut).min() {
+        if let command = oracle.refusedCommands.intersection(oracle.committedCommands).min() {
             fail("\(command) was refused, and carried out all the same")
         }
-        for id in oracle.order {
-            guard let message = oracle.messages[id], message.isPromised, !message.isDamaged else { continue }
+        for id in oracle.messageIDsInOrder {
+            guard let message = oracle.messages[id], message.isDeliveryOwed, !message.isDamaged else { continue }
             for recipient in message.recipients {
                 let name = "\(id) to \(String(decoding: recipient.address, as: UTF8.self))"
                 switch recipient.final {
@@ -173,8 +175,11 @@ extension Simulation {
                 "\(status.queue.messages) messages in \(machine.name)'s queue, which has to be empty, the oldest \(oldest)"
             )
         }
-        let kept = Set(oracle.messages.values.flatMap { $0.recipients.compactMap { $0.kept?.attempt.journal } })
-        let journals = machine.disk.journals.count { chronicles[$0]?.committed.isEmpty == false && !kept.contains($0) }
+        let kept = Set(
+            oracle.messages.values.flatMap { $0.recipients.compactMap { $0.keptForResend?.attempt.journal } })
+        let journals = machine.disk.journals.count {
+            journalOracles[$0]?.committed.isEmpty == false && !kept.contains($0)
+        }
         if journals > 3 * machines.count {
             fail("\(machine.name) is left with \(journals) journals, though everything is finished")
         }

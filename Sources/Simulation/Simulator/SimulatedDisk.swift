@@ -12,11 +12,11 @@ final class SimulatedDisk {
     enum Operation {
         case request(DiskRequest)
         case content(Ticket, ContentReference, limit: Int)
-        case met(ReplicaID)
+        case recordKnownPeer(ReplicaID)
     }
 
     /// The position and epoch of one frame in a file.
-    struct Placed: Hashable {
+    struct FrameExtent: Hashable {
         var offset: UInt64
         var end: UInt64
         var epoch: UInt64
@@ -26,66 +26,66 @@ final class SimulatedDisk {
         /// The file's content up to the last written byte. The rest reads as zeros.
         var bytes: [UInt8] = []
         /// The offset up to which the file is durable.
-        var synced = 0
+        var syncedByteCount = 0
         /// The file's size, including the zeros that were preallocated.
-        var allocated = SimulatedDisk.chunk
+        var allocatedByteCount = SimulatedDisk.preallocationSize
         /// The unbroken run of intact frames from the start.
-        var frames: [Placed] = []
+        var frames: [FrameExtent] = []
         /// Whether the copy is marked as damaged, for example because start-up found a bad frame and truncated the file.
         var isMarkedDamaged = false
         /// Whether the file has damage that no start-up has found yet.
-        var isDamagedUnseen = false
-        /// `noted` counts the frames that the `Chronicle` has recorded for this copy; `agreed`, those that match committed frames.
-        var recorded = 0
-        var agreed = 0
+        var hasUndetectedDamage = false
+        /// The frames that the `JournalOracle` has recorded for this copy, and those that match committed frames.
+        var recordedFrameCount = 0
+        var matchingFrameCount = 0
 
-        var isWhole: Bool { !isMarkedDamaged && !isDamagedUnseen }
+        var isWhole: Bool { !isMarkedDamaged && !hasUndetectedDamage }
 
-        func holds(_ place: Chronicle.Place) -> Bool {
+        func holds(_ place: JournalOracle.FramePosition) -> Bool {
             let index = frames.partitioningIndex { $0.offset >= place.offset }
             return index < frames.count && frames[index].offset == place.offset && frames[index].epoch == place.epoch
         }
     }
 
-    static let sector = 512
-    static let chunk = 16 << 10
+    static let sectorSize = 512
+    static let preallocationSize = 16 << 10
 
     let id: DiskID
     /// A number that is unique among the disks of the run.
     let number: Int
     var files: [JournalID: File] = [:]
     /// The original frames that compaction may have replaced with gaps, by offset.
-    var originals: [JournalID: [UInt64: Placed]] = [:]
+    var framesBeforeCompaction: [JournalID: [UInt64: FrameExtent]] = [:]
     var promises: [JournalID: Promise] = [:]
     var tombstones: [JournalID: Tombstone] = [:]
-    var acquainted: Set<ReplicaID> = []
+    var knownPeers: Set<ReplicaID> = []
     var records: [UInt8]?
     var progress = DiskProgress()
-    /// `reverts` counts reverts to a snapshot; `revertedJournals` holds the journals that have not caught up since.
-    var reverts = 0
+    /// `revertCount` counts reverts to a snapshot; `revertedJournals` holds the journals that have not caught up since.
+    var revertCount = 0
     var revertedJournals: Set<JournalID> = []
     /// The journals that are marked as damaged before they have a file.
-    var markedWithoutFile: Set<JournalID> = []
+    var damagedJournalsWithoutFile: Set<JournalID> = []
     /// The cluster version that the disk is marked with. Builds that cannot read it do not start.
     var version = VersionGate.readable.lowerBound
     var isNewCluster = false
     var mayFinalizeItself = false
     private(set) var setAside: Set<JournalID> = []
     private(set) var queue: [Operation] = []
-    private(set) var round: [Operation]?
+    private(set) var operationsInProgress: [Operation]?
     /// The operations that wait for free space on a full disk.
-    private(set) var stalled: [Operation] = []
+    private(set) var operationsAwaitingSpace: [Operation] = []
     var isFull = false
     /// Whether reserved space still allows writes while the disk is full.
     var hasReserve = true
     /// Describes the first invalid request, which fails the run.
-    private(set) var misuse: String?
+    private(set) var firstInvalidRequest: String?
     /// The journals whose copies have changed since the checks last cleared this set.
-    var changed: Set<JournalID> = []
+    var changedJournals: Set<JournalID> = []
     /// For each journal, the highest epoch that the node has granted, renewed or acknowledged with this disk.
     var acknowledgedEpochs: [JournalID: UInt64] = [:]
     /// Whether a write of this round used the reserve of a full disk.
-    private var ranFull = false
+    private var didUseReserve = false
 
     init(id: DiskID, number: Int) {
         self.id = id
@@ -94,19 +94,19 @@ final class SimulatedDisk {
 
     /// The journals with a file or a promise on this disk.
     var journals: [JournalID] { Set(files.keys).union(promises.keys).sorted() }
-    var used: UInt64 { files.values.reduce(0) { $0 + UInt64($1.allocated) } }
+    var usedBytes: UInt64 { files.values.reduce(0) { $0 + UInt64($1.allocatedByteCount) } }
     /// Whether the copy really has all the frames that it acknowledged. The node may not know that it has lost some.
     func isWhole(_ journal: JournalID) -> Bool {
-        !revertedJournals.contains(journal) && files[journal]?.isWhole ?? !markedWithoutFile.contains(journal)
+        !revertedJournals.contains(journal) && files[journal]?.isWhole ?? !damagedJournalsWithoutFile.contains(journal)
     }
 
-    var isIdle: Bool { queue.isEmpty && round == nil && stalled.isEmpty }
+    var isIdle: Bool { queue.isEmpty && operationsInProgress == nil && operationsAwaitingSpace.isEmpty }
 
-    func ask(_ operation: Operation) { queue.append(operation) }
+    func enqueue(_ operation: Operation) { queue.append(operation) }
 
     /// The journal's latest promise, whether queued or already stored.
-    func promised(_ journal: JournalID) -> Promise? {
-        for operation in (queue + (round ?? [])).reversed() {
+    func latestPromise(_ journal: JournalID) -> Promise? {
+        for operation in (queue + (operationsInProgress ?? [])).reversed() {
             if case .request(.storePromise(journal, let promise, _)) = operation { return promise }
         }
         return promises[journal]
@@ -115,7 +115,7 @@ final class SimulatedDisk {
     /// A message's content, whether written or still queued; nil if any part is missing.
     func content(_ reference: ContentReference, limit: Int = .max) -> [UInt8]? {
         var bytes: [UInt8] = []
-        for run in reference.runs {
+        for run in reference.byteRanges {
             let start = Int(run.offset)
             let end = start + Int(run.count)
             if let frame = reference.frame, run.offset >= reference.frameOffset,
@@ -125,7 +125,7 @@ final class SimulatedDisk {
                 bytes += frame[base..<base + Int(run.count)]
             } else if let file = files[reference.journal], end <= file.bytes.count {
                 bytes += file.bytes[start..<end]
-            } else if let queued = queued(reference.journal, start..<end) {
+            } else if let queued = bytesAfterQueuedWrites(reference.journal, start..<end) {
                 bytes += queued
             } else {
                 return nil
@@ -137,13 +137,13 @@ final class SimulatedDisk {
 
     func hasWritten(_ reference: ContentReference) -> Bool {
         let length = files[reference.journal]?.bytes.count ?? 0
-        return reference.runs.allSatisfy { $0.offset + UInt64($0.count) <= UInt64(length) }
+        return reference.byteRanges.allSatisfy { $0.offset + UInt64($0.count) <= UInt64(length) }
     }
 
     /// The bytes that a range will hold after the queued writes. A real read would wait for those writes.
-    private func queued(_ journal: JournalID, _ range: Range<Int>) -> [UInt8]? {
+    private func bytesAfterQueuedWrites(_ journal: JournalID, _ range: Range<Int>) -> [UInt8]? {
         var view = files[journal]?.bytes ?? []
-        for operation in stalled + (round ?? []) + queue {
+        for operation in operationsAwaitingSpace + (operationsInProgress ?? []) + queue {
             if case .request(.write(journal, let offset, let bytes, _)) = operation, Int(offset) <= view.count {
                 view.replaceSubrange(Int(offset)..., with: bytes)
             }
@@ -160,60 +160,60 @@ final class SimulatedDisk {
     }
 
     func length(_ journal: JournalID) -> UInt64 {
-        UInt64(files[journal].map { max($0.allocated, $0.bytes.count) } ?? 0)
+        UInt64(files[journal].map { max($0.allocatedByteCount, $0.bytes.count) } ?? 0)
     }
 
-    func misused(_ text: String) { misuse = misuse ?? text }
+    func recordInvalidRequest(_ text: String) { firstInvalidRequest = firstInvalidRequest ?? text }
 }
 
 extension SimulatedDisk {
     /// Starts a round with all queued operations. Returns false if a round is in progress or nothing can run.
     func beginRound() -> Bool {
-        if !isFull || hasReserve, !stalled.isEmpty {
-            queue = stalled + queue
-            stalled = []
+        if !isFull || hasReserve, !operationsAwaitingSpace.isEmpty {
+            queue = operationsAwaitingSpace + queue
+            operationsAwaitingSpace = []
         }
-        guard round == nil, !queue.isEmpty else { return false }
-        round = queue
+        guard operationsInProgress == nil, !queue.isEmpty else { return false }
+        operationsInProgress = queue
         queue = []
         return true
     }
 
     /// Completes the round and its sync, and returns the resulting events in order.
     func endRound() -> [NodeEvent] {
-        let operations = round ?? []
-        round = nil
+        let operations = operationsInProgress ?? []
+        operationsInProgress = nil
         var answers: [NodeEvent] = []
-        var waiting = Set(stalled.compactMap(\.journal))
+        var waiting = Set(operationsAwaitingSpace.compactMap(\.journal))
         for operation in operations {
             // A journal's operations stay in order, so once one waits for disk space, the journal's later operations wait too.
             if let journal = operation.journal, waiting.contains(journal) || lacksRoom(operation) {
                 if waiting.insert(journal).inserted { answers.append(.diskFull) }
-                stalled.append(operation)
+                operationsAwaitingSpace.append(operation)
                 continue
             }
             perform(operation, &answers)
         }
-        if ranFull { answers.append(.diskFull) }
-        ranFull = false
+        if didUseReserve { answers.append(.diskFull) }
+        didUseReserve = false
         for journal in Set(operations.compactMap(\.journal)) { sync(journal) }
-        return merged(answers)
+        return coalescingStoredEvents(answers)
     }
 
     private func lacksRoom(_ operation: Operation) -> Bool {
         guard isFull, !hasReserve, case .request(.write(let journal, let offset, let bytes, _)) = operation else {
             return false
         }
-        return Int(offset) + bytes.count > files[journal]?.allocated ?? 0
+        return Int(offset) + bytes.count > files[journal]?.allocatedByteCount ?? 0
     }
 
     private func perform(_ operation: Operation, _ answers: inout [NodeEvent]) {
-        if let journal = operation.journal { changed.insert(journal) }
+        if let journal = operation.journal { changedJournals.insert(journal) }
         switch operation {
         case .request(let request): perform(request, &answers)
         case .content(let ticket, let reference, let limit):
             answers.append(.contentRead(ticket, content(reference, limit: limit)))
-        case .met(let peer): acquainted.insert(peer)
+        case .recordKnownPeer(let peer): knownPeers.insert(peer)
         }
     }
 
@@ -225,8 +225,8 @@ extension SimulatedDisk {
         case .write(let journal, let offset, let bytes, let mark):
             write(journal, Int(offset), bytes)
             answers.append(.cluster(.stored(journal, through: mark)))
-        case .cut(let journal, let end, let mark):
-            cut(journal, to: end)
+        case .truncate(let journal, let end, let mark):
+            truncate(journal, to: end)
             answers.append(.cluster(.stored(journal, through: mark)))
         case .writeTombstone(let tombstone, let mark):
             tombstones[tombstone.journal] = tombstone
@@ -234,18 +234,18 @@ extension SimulatedDisk {
             promises[tombstone.journal] = nil
             answers.append(.cluster(.stored(tombstone.journal, through: mark)))
         case .forgetTombstone(let journal): tombstones[journal] = nil
-        case .damaged(let journal):
-            if files[journal] == nil { markedWithoutFile.insert(journal) }
+        case .markDamaged(let journal):
+            if files[journal] == nil { damagedJournalsWithoutFile.insert(journal) }
             files[journal]?.isMarkedDamaged = true
-        case .whole(let journal):
-            markedWithoutFile.remove(journal)
+        case .clearDamagedMark(let journal):
+            damagedJournalsWithoutFile.remove(journal)
             files[journal]?.isMarkedDamaged = false
         case .storeProgress(let progress):
             self.progress = progress
             answers.append(.cluster(.progressStored))
         case .rescue(let journal): files[journal] = nil
         case .setAside(let journal):
-            if files[journal] == nil { misused("\(journal.short) set aside, which does not exist") }
+            if files[journal] == nil { recordInvalidRequest("\(journal.short) set aside, which does not exist") }
             setAside.insert(journal)
             files[journal] = nil
             promises[journal] = nil
@@ -253,12 +253,12 @@ extension SimulatedDisk {
             let bytes = files[request.journal]?.bytes ?? []
             let frames = request.frames { Array(bytes.dropFirst(Int($0)).prefix($1)) }
             answers.append(.cluster(.read(request, frames)))
-        case .writeWithGaps: misused("gaps are written with zeros here")
+        case .writeWithGaps: recordInvalidRequest("gaps are written with zeros here")
         case .compact(let journal, let checkpoint, _): answers.append(compact(journal, checkpoint: checkpoint))
         case .scan(let journal, let number, let end): scan(journal, number, upTo: end, &answers)
         case .storeRecords(let bytes, let offset, let version):
             if offset > 0, offset != UInt64(records?.count ?? 0) {
-                misused("the records are written at \(offset), and end at \(records?.count ?? 0)")
+                recordInvalidRequest("the records are written at \(offset), and end at \(records?.count ?? 0)")
             }
             records = offset == 0 ? bytes : (records ?? []) + bytes
             answers.append(.recordsStored(version: version))
@@ -270,39 +270,42 @@ extension SimulatedDisk {
     }
 
     func create(_ journal: JournalID) {
-        if files[journal] == nil { files[journal] = File(isMarkedDamaged: markedWithoutFile.remove(journal) != nil) }
+        if files[journal] == nil {
+            files[journal] = File(isMarkedDamaged: damagedJournalsWithoutFile.remove(journal) != nil)
+        }
     }
 
     private func write(_ journal: JournalID, _ offset: Int, _ bytes: [UInt8]) {
         if offset == 0 { create(journal) }
         guard let count = files[journal]?.bytes.count else {
-            return misused("\(journal.short) is written at \(offset), and has no beginning")
+            return recordInvalidRequest("\(journal.short) is written at \(offset), and has no beginning")
         }
         // Allow a write beyond the end of `bytes`: the previous frame may end with zeros, which look like unwritten space.
         guard offset >= count, offset - count < 1 << 20 else {
-            return misused("\(journal.short) is written at \(offset), and ends at \(count)")
+            return recordInvalidRequest("\(journal.short) is written at \(offset), and ends at \(count)")
         }
         files[journal]?.bytes.append(contentsOf: repeatElement(0, count: offset - count))
         files[journal]?.bytes.append(contentsOf: bytes)
         for (index, header) in SimulatedDisk.headers(in: bytes, of: journal, at: UInt64(offset)) {
-            let frames = placed(header, at: UInt64(offset + index), of: journal)
+            let frames = frameExtents(header, at: UInt64(offset + index), of: journal)
             files[journal]?.frames += frames
         }
         let end = offset + bytes.count
-        if end > files[journal]?.allocated ?? 0 {
-            files[journal]?.allocated = (end / SimulatedDisk.chunk + 1) * SimulatedDisk.chunk
-            ranFull = ranFull || isFull
+        if end > files[journal]?.allocatedByteCount ?? 0 {
+            files[journal]?.allocatedByteCount =
+                (end / SimulatedDisk.preallocationSize + 1) * SimulatedDisk.preallocationSize
+            didUseReserve = didUseReserve || isFull
         }
     }
 
-    func cut(_ journal: JournalID, to end: UInt64) {
+    func truncate(_ journal: JournalID, to end: UInt64) {
         guard let file = files[journal], Int(end) <= file.bytes.count else { return }
         files[journal]?.bytes.removeSubrange(Int(end)...)
-        files[journal]?.synced = Int(end)
+        files[journal]?.syncedByteCount = Int(end)
         while let last = files[journal]?.frames.last, last.end > end { files[journal]?.frames.removeLast() }
         let count = files[journal]?.frames.count ?? 0
-        files[journal]?.recorded = min(file.recorded, count)
-        files[journal]?.agreed = min(file.agreed, count)
+        files[journal]?.recordedFrameCount = min(file.recordedFrameCount, count)
+        files[journal]?.matchingFrameCount = min(file.matchingFrameCount, count)
     }
 
     private func scan(_ journal: JournalID, _ number: UInt64, upTo end: UInt64, _ answers: inout [NodeEvent]) {
@@ -319,7 +322,7 @@ extension SimulatedDisk {
     }
 
     /// Merges consecutive `stored` events of one journal into one, as group commit does.
-    private func merged(_ answers: [NodeEvent]) -> [NodeEvent] {
+    private func coalescingStoredEvents(_ answers: [NodeEvent]) -> [NodeEvent] {
         var result: [NodeEvent] = []
         for answer in answers {
             if case .cluster(.stored(let journal, let mark)) = answer,
@@ -335,7 +338,7 @@ extension SimulatedDisk {
 
     private func sync(_ journal: JournalID) {
         let end = files[journal]?.bytes.count ?? 0
-        files[journal]?.synced = end
+        files[journal]?.syncedByteCount = end
     }
 
     func syncAll() {
@@ -343,18 +346,18 @@ extension SimulatedDisk {
     }
 
     /// Drops the queued operations after a crash, and returns those of the round in progress.
-    func forgetQueue() -> [Operation] {
+    func dropPendingOperations() -> [Operation] {
         // A journal that waits for space executes none of its later operations.
-        let waiting = Set(stalled.compactMap(\.journal))
-        let operations = (round ?? []).filter { $0.journal.map { !waiting.contains($0) } ?? true }
-        round = nil
+        let waiting = Set(operationsAwaitingSpace.compactMap(\.journal))
+        let operations = (operationsInProgress ?? []).filter { $0.journal.map { !waiting.contains($0) } ?? true }
+        operationsInProgress = nil
         queue = []
-        stalled = []
-        ranFull = false
+        operationsAwaitingSpace = []
+        didUseReserve = false
         return operations
     }
 
-    func performForDeath(_ operation: Operation) {
+    func performDiscardingEvents(_ operation: Operation) {
         var ignored: [NodeEvent] = []
         perform(operation, &ignored)
     }
@@ -366,11 +369,11 @@ extension SimulatedDisk.Operation {
         switch self {
         case .request(let request): request.journal
         case .content(_, let reference, _): reference.journal
-        case .met: nil
+        case .recordKnownPeer: nil
         }
     }
 
-    var isEffective: Bool {
+    var modifiesDisk: Bool {
         switch self {
         case .request(.read), .request(.scan), .content: false
         default: true

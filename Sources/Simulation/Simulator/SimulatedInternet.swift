@@ -29,10 +29,10 @@ struct SimulatedInternet {
 
 extension Simulation {
     func findHosts(of domain: String, by upstream: String, _ machine: Machine) {
-        let process = machine.process
-        scheduler.after(wire() + wire()) { [unowned self] in
+        let process = machine.processNumber
+        scheduler.after(randomUpstreamLatency() + randomUpstreamLatency()) { [unowned self] in
             machine.whenLive { [unowned self] in
-                guard machine.process == process, machine.node != nil else { return }
+                guard machine.processNumber == process, machine.node != nil else { return }
                 feed(machine, .hostsFound(upstream: upstream, domain: domain, .success(internet.hosts(of: domain))))
             }
         }
@@ -55,7 +55,7 @@ extension Simulation {
             link.server.phase = .silent
             return true
         case .slow(let delay) where stage == .eod:
-            link.lastToClient = max(link.lastToClient, clock) + delay
+            link.lastArrivalAtClient = max(link.lastArrivalAtClient, clock) + delay
             return false
         case .hangsUp(let at) where at == stage:
             hangUp(link)
@@ -64,7 +64,7 @@ extension Simulation {
         case .blocks(let source, at: stage) where source == link.source:
             refusal = Reply(554, 5, 7, 1, "Client host [\(source)] blocked using zen.spamhaus.org")
         case .limitsConnections(let limit)
-        where stage == nil && links.values.count(where: { $0.isPeer(of: link) }) >= limit:
+        where stage == nil && links.values.count(where: { $0.hasEndpoints(of: link) }) >= limit:
             refusal = Reply(421, 4, 7, 0, "Too many connections from your address")
         default: return false
         }
@@ -91,7 +91,7 @@ extension Simulation {
 
 extension Link {
     /// Whether this is another session between the same two addresses.
-    fileprivate func isPeer(of other: Link) -> Bool {
+    fileprivate func hasEndpoints(of other: Link) -> Bool {
         isReady && host == other.host && source == other.source && machine === other.machine
     }
 }

@@ -6,12 +6,12 @@ import Primitives
 struct SimulatedNetwork {
     /// `isCut[from][to]` is true if all traffic in that direction is dropped.
     var isCut: [[Bool]]
-    var loss = 0.0
-    var copies = 0.0
+    var lossProbability = 0.0
+    var duplicationProbability = 0.0
     var delay: ClosedRange<Duration> = .microseconds(50)...(.milliseconds(2))
     /// The share of messages that are delayed for much longer, and their maximum delay.
-    var stragglers = 0.0
-    var straggler = Duration.milliseconds(400)
+    var stragglerProbability = 0.0
+    var maximumStragglerDelay = Duration.milliseconds(400)
     /// Whether messages may be reordered.
     var reordersMessages = false
 
@@ -22,27 +22,28 @@ struct SimulatedNetwork {
 
     mutating func heal() { self = SimulatedNetwork(nodes: isCut.count) }
 
-    mutating func repair() {
+    mutating func removePartitions() {
         for from in isCut.indices { for to in isCut.indices { isCut[from][to] = false } }
     }
 }
 
 extension Simulation {
     func networkDelay() -> Duration {
-        if network.stragglers > 0, random.chance(network.stragglers) {
-            return random.duration(.zero...network.straggler)
+        if network.stragglerProbability > 0, random.chance(network.stragglerProbability) {
+            return random.duration(.zero...network.maximumStragglerDelay)
         }
         return random.duration(network.delay)
     }
 
     /// Sends a message to a peer. Without a connection, the message is lost.
     func send(_ message: Message, to peer: ReplicaID, from machine: Machine) {
-        for (journal, epoch) in message.promises {
+        for (journal, epoch) in message.acknowledgedEpochs {
             machine.disk.acknowledgedEpochs[journal] = max(epoch, machine.disk.acknowledgedEpochs[journal] ?? 0)
         }
         guard let other = machines.first(where: { $0.replica == peer }),
             let connection = machine.peers[other.index], connection.replica == peer,
-            !network.isCut[machine.index][other.index], network.loss == 0 || !random.chance(network.loss)
+            !network.isCut[machine.index][other.index],
+            network.lossProbability == 0 || !random.chance(network.lossProbability)
         else { return }
         if case .claimAnswers(let answers) = message { checkGrants(answers, machine) }
         traffic?.count(message)
@@ -50,7 +51,7 @@ extension Simulation {
             fail("an append of \(append.bytes.count) bytes does not fit a message")
         }
         let sender = machine.replica
-        let version = machine.spoken.lowerBound
+        let version = machine.advertisedVersions.lowerBound
         let incarnation = machine.incarnation
         repeat {
             var arrival = scheduler.now + networkDelay()
@@ -61,11 +62,11 @@ extension Simulation {
             scheduler.at(arrival) { [unowned self] in
                 other.whenLive { [unowned self] in
                     guard other.peers[machine.index]?.connection == connection.connection else { return }
-                    hearVersion(version, of: machine, other)
+                    receiveHelloVersion(version, of: machine, other)
                     feed(other, .cluster(.received(message, from: sender, incarnation: incarnation)))
                 }
             }
-        } while network.copies > 0 && random.chance(network.copies)
+        } while network.duplicationProbability > 0 && random.chance(network.duplicationProbability)
     }
 
     // MARK: Connections
@@ -76,10 +77,10 @@ extension Simulation {
 
     func connectSoon(_ a: Machine, _ b: Machine) {
         let wait = random.duration(.milliseconds(1)...(.milliseconds(100)))
-        let process = a.process
+        let process = a.processNumber
         scheduler.after(wait) { [unowned self] in
-            guard a.process == process, a.isUp, a.peers[b.index] == nil else { return }
-            guard a.isLive, b.isLive, isReachable(a, b), agree(a, b) else { return connectSoon(a, b) }
+            guard a.processNumber == process, a.isUp, a.peers[b.index] == nil else { return }
+            guard a.isLive, b.isLive, isReachable(a, b), negotiateVersion(a, b) else { return connectSoon(a, b) }
             connect(a, b)
         }
     }
@@ -89,13 +90,13 @@ extension Simulation {
         for (near, far) in [(a, b), (b, a)] {
             near.peers[far.index] = Machine.Peer(
                 connection: connection, replica: far.replica, incarnation: far.incarnation,
-                version: far.spoken.lowerBound)
+                version: far.advertisedVersions.lowerBound)
             feed(near, .cluster(.greeted(far.replica, incarnation: far.incarnation)))
         }
     }
 
     /// Tells `machine` that its connection to `peer` has ended, and schedules a reconnect.
-    func ended(_ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: ProcessWatch.End) {
+    func reportDisconnect(_ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: ProcessWatch.End) {
         guard let known = machine.peers[peer.index], known.connection == connection else { return }
         machine.peers[peer.index] = nil
         guard machine.isUp else { return }
@@ -103,11 +104,11 @@ extension Simulation {
         connectSoon(machine, peer)
     }
 
-    func endSoon(
+    func scheduleDisconnect(
         _ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: ProcessWatch.End, after wait: Duration
     ) {
         scheduler.after(wait) { [unowned self] in
-            machine.whenLive { [unowned self] in ended(machine, peer, connection, end) }
+            machine.whenLive { [unowned self] in reportDisconnect(machine, peer, connection, end) }
         }
     }
 
@@ -116,12 +117,12 @@ extension Simulation {
         for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) {
             let other = machines[index]
             if !machine.hasPower || network.isCut[machine.index][index] {
-                endSoon(other, machine, peer.connection, .timedOut, after: SimulatedNetwork.timeout)
+                scheduleDisconnect(other, machine, peer.connection, .timedOut, after: SimulatedNetwork.timeout)
             } else {
                 let end = random.pick([ProcessWatch.End.endOfFile, .reset])
                 let arrival = network.reordersMessages ? Instant(nanoseconds: 0) : peer.lastArrival
                 let wait = random.duration(.zero...(.milliseconds(20)))
-                endSoon(other, machine, peer.connection, end, after: max(wait, arrival - scheduler.now))
+                scheduleDisconnect(other, machine, peer.connection, end, after: max(wait, arrival - scheduler.now))
             }
         }
         machine.peers = [:]
@@ -134,35 +135,35 @@ extension Simulation {
             guard machine.peers[peer.index]?.connection == connection,
                 network.isCut[peer.index][machine.index] || peer.isPaused
             else { return }
-            machine.whenLive { [unowned self] in ended(machine, peer, connection, .timedOut) }
+            machine.whenLive { [unowned self] in reportDisconnect(machine, peer, connection, .timedOut) }
             guard !network.isCut[machine.index][peer.index] else { return }
-            endSoon(peer, machine, connection, .endOfFile, after: networkDelay())
+            scheduleDisconnect(peer, machine, connection, .endOfFile, after: networkDelay())
         }
     }
 
     /// Resets some of the machine's connections, as a network device might. Both processes stay alive.
     func resetConnections(of machine: Machine) {
         for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) where random.chance(0.5) {
-            endSoon(machine, machines[index], peer.connection, .reset, after: networkDelay())
-            endSoon(machines[index], machine, peer.connection, .reset, after: networkDelay())
+            scheduleDisconnect(machine, machines[index], peer.connection, .reset, after: networkDelay())
+            scheduleDisconnect(machines[index], machine, peer.connection, .reset, after: networkDelay())
         }
     }
 
     /// Simulates a test connection to the peer. It is refused only if the machine has power and the process is dead.
-    func knock(_ peer: ReplicaID, by machine: Machine) {
-        var result = ProcessWatch.Knock.hung
+    func probePort(_ peer: ReplicaID, by machine: Machine) {
+        var result = ProcessWatch.PortProbeResult.hung
         var wait = networkDelay()
         if let other = machines.first(where: { $0.name == peer.node }) {
             if !isReachable(machine, other) || !other.hasPower || other.isPaused {
-                wait += ProcessWatch.connectLimit
+                wait += ProcessWatch.connectTimeout
             } else if other.isUp {
                 result = random.chance(0.2) ? .endedEarly : .greeted
             } else {
                 result = random.chance(0.2) ? .endedEarly : .refused
             }
         }
-        say("    \(machine.name) knocks at \(peer.node): \(result)")
-        later(wait, machine) { [unowned self] in feed(machine, .cluster(.knocked(peer, result))) }
+        logTrace("    \(machine.name) knocks at \(peer.node): \(result)")
+        scheduleAfter(wait, machine) { [unowned self] in feed(machine, .cluster(.portProbed(peer, result))) }
     }
 
     /// For a negative test: forges resets, and then refused connections, on behalf of a live process.
@@ -170,16 +171,16 @@ extension Simulation {
     /// - Parameter share: The share of the peers that are deceived.
     func forgeDeath(of victim: Machine, share: Double = 0.8) {
         count(.forgedDeath)
-        say("someone forges the death of \(victim.name)")
+        logTrace("someone forges the death of \(victim.name)")
         for index in victim.peers.keys.sorted() where share >= 1 || random.chance(share) {
             let other = machines[index]
             guard let peer = other.peers[victim.index] else { continue }
             other.peers[victim.index] = nil
-            let process = other.process
+            let process = other.processNumber
             other.whenLive { [unowned self] in
-                guard other.process == process, other.isUp else { return }
+                guard other.processNumber == process, other.isUp else { return }
                 feed(other, .cluster(.disconnected(peer.replica, .reset)))
-                feed(other, .cluster(.knocked(peer.replica, .refused)))
+                feed(other, .cluster(.portProbed(peer.replica, .refused)))
             }
             connectSoon(other, victim)
         }
@@ -188,16 +189,16 @@ extension Simulation {
     // MARK: Checks of peer messages
 
     /// Records the late outcomes and journal releases that a process has received, to check later that the process honours them.
-    func heard(_ event: ClusterEvent, _ machine: Machine) {
+    func recordReceivedMessage(_ event: ClusterEvent, _ machine: Machine) {
         guard case .received(let message, let sender, _) = event else { return }
         checkVersion(of: sender, heardBy: machine)
         switch message {
         case .lateOutcome(let late):
-            let place = LatePlace(journal: late.journal, message: late.message, recipient: late.recipient)
+            let place = LateOutcomeKey(journal: late.journal, message: late.message, recipient: late.recipient)
             if late.epoch >= machine.lateOutcomes[place]?.epoch ?? 0 { machine.lateOutcomes[place] = late }
         case .release(let epochs):
-            for item in epochs where chronicles[item.journal]?.owners[item.epoch]?.node == sender.node {
-                machine.heardReleases.insert(item)
+            for item in epochs where journalOracles[item.journal]?.owners[item.epoch]?.node == sender.node {
+                machine.receivedReleases.insert(item)
             }
         default: break
         }
@@ -206,7 +207,7 @@ extension Simulation {
     /// Invariant 9: a disk that never had a copy of a journal grants no claim for it.
     private func checkGrants(_ answers: ClaimAnswers, _ machine: Machine) {
         for case .granted(let offer) in answers.items {
-            if let chronicle = chronicles[offer.journal], !chronicle.everyReplica.contains(machine.replica) {
+            if let chronicle = journalOracles[offer.journal], !chronicle.everyReplica.contains(machine.replica) {
                 // Exempt a joining node: it can have the longest copy, and the claimant then needs its grant (`betterWitness`).
                 if offer.end > 0 { continue }
                 fail("I9: \(machine.name) grants \(offer.journal.short), whose replica it is not")
@@ -217,7 +218,7 @@ extension Simulation {
 
 extension Message {
     /// The epochs that this message acknowledges. The sender's disk must never forget them (invariant 2).
-    fileprivate var promises: [(journal: JournalID, epoch: UInt64)] {
+    fileprivate var acknowledgedEpochs: [(journal: JournalID, epoch: UInt64)] {
         switch self {
         case .durable(let durable): [(durable.journal, durable.epoch)]
         case .pulseReply(let reply): reply.renewed.map { ($0.journal, $0.epoch) }

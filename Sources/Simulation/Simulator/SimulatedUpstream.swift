@@ -24,49 +24,49 @@ struct SimulatedUpstream {
     var settings: Upstream
     var faultProfile = FaultProfile.healthy
     /// The upstream's capabilities without any fault.
-    let whole: Capabilities
+    let fullCapabilities: Capabilities
     /// The capabilities that the upstream currently offers.
     var capabilities: Capabilities
     private(set) var hasLackedEightBit = false
     private(set) var hasLackedUTF8 = false
     private(set) var hasLackedTLS = false
-    private(set) var smallestLimit = UInt64.max
+    private(set) var smallestSizeLimit = UInt64.max
     var connections: Set<LinkID> = []
     /// The faults that keep single nodes from using this upstream, by node index.
     var barriers: [Int: Barrier] = [:]
     /// The nodes that have ever failed to connect to this upstream.
     var unreachableFrom: Set<Int> = []
     /// The reply to RCPT for each blocked domain, as if that domain's provider blocked this upstream.
-    var blocks: [String: Reply] = [:]
-    /// Like `blocks`, but the whole message is rejected at the final dot.
-    var blocksAtDot: [String: Reply] = [:]
+    var blockedDomainReplies: [String: Reply] = [:]
+    /// Like `blockedDomainReplies`, but the whole message is rejected at the final dot.
+    var blockedDomainRepliesAtDot: [String: Reply] = [:]
     /// For scenarios: the recipient domains that the upstream cannot reach, and how long it takes to report that.
-    var unreachable: [String: Duration] = [:]
+    var unreachableDomainDelays: [String: Duration] = [:]
     /// For scenarios: the reply to `refusedSenders`.
     var refusal: Refusal?
     var refusedSenders: Set<[UInt8]> = []
     var incident: Incident?
     /// The addresses that the upstream has rejected permanently, which nodes may therefore suppress.
-    var everRejected: Set<[UInt8]> = []
+    var rejectedAddresses: Set<[UInt8]> = []
     /// For scenarios: how many messages the upstream processes at once, and when those in progress finish.
     var concurrencyLimit = Int.max
     var busyUntil: [Instant] = []
     /// With direct delivery, the domains that were ever reported as nonexistent.
-    var everUnknown: Set<String> = []
+    var domainsReportedNonexistent: Set<String> = []
 
-    init(_ settings: Upstream, whole: Capabilities) {
+    init(_ settings: Upstream, fullCapabilities: Capabilities) {
         name = settings.name
-        smallestLimit = settings.maximumMessageSize?.bytes ?? .max
+        smallestSizeLimit = settings.maximumMessageSize?.bytes ?? .max
         self.settings = settings
-        self.whole = whole
-        capabilities = whole
-        hasLackedTLS = !whole.requireTLS
+        self.fullCapabilities = fullCapabilities
+        capabilities = fullCapabilities
+        hasLackedTLS = !fullCapabilities.requireTLS
     }
 
     /// An upstream's full capabilities.
     ///
     /// - Parameter number: Selects one of several different sets of extensions; nil for the basic set.
-    static func whole(_ number: Int?) -> Capabilities {
+    static func fullCapabilities(_ number: Int?) -> Capabilities {
         var all = Capabilities()
         all.pipelining = true
         all.eightBitMIME = true
@@ -83,28 +83,28 @@ struct SimulatedUpstream {
     }
 
     /// Whether the upstream ever lacked a capability that this message needs.
-    func everLacked(_ message: TrackedMessage) -> Bool {
+    func everLackedRequiredCapability(_ message: TrackedMessage) -> Bool {
         (message.isEightBit && hasLackedEightBit) || (message.isInternationalized && hasLackedUTF8)
             || (message.options.tls == .required && message.reversePath != nil && hasLackedTLS)
-            || UInt64(message.content.count) + 100 > smallestLimit
+            || UInt64(message.content.count) + 100 > smallestSizeLimit
     }
 
     mutating func offer(_ new: Capabilities) {
         capabilities = new
         if !new.eightBitMIME { hasLackedEightBit = true }
         if !new.smtputf8 { hasLackedUTF8 = true }
-        smallestLimit = min(smallestLimit, new.sizeLimit ?? .max)
+        smallestSizeLimit = min(smallestSizeLimit, new.sizeLimit ?? .max)
     }
 
     /// Records a session that fell back to HELO, and so had no extensions.
-    mutating func offerNothing() {
+    mutating func recordHELOFallback() {
         hasLackedEightBit = true
         hasLackedUTF8 = true
         hasLackedTLS = true
     }
 
-    mutating func reduce(_ random: inout SeededRandom) {
-        var fewer = whole
+    mutating func reduceCapabilities(_ random: inout SeededRandom) {
+        var fewer = fullCapabilities
         if random.chance(0.5) { fewer.pipelining = false }
         if random.chance(0.5) { fewer.eightBitMIME = false }
         if random.chance(0.5) { fewer.smtputf8 = false }
@@ -127,7 +127,7 @@ enum ToServer {
 
 /// The state of the upstream's end of one SMTP connection. `Server.swift` generates the replies and injects the faults.
 struct ServerDialogue {
-    enum Phase { case commands, content, over, silent }
+    enum Phase { case commands, content, closed, silent }
 
     var phase = Phase.commands
     var buffer: [UInt8] = []
@@ -137,14 +137,14 @@ struct ServerDialogue {
     var isInternationalized = false
     var offers = Capabilities()
     /// MAIL had REQUIRETLS.
-    var isProtected = false
+    var requiresTLS = false
     var recipients: [[UInt8]] = []
     /// The ESMTP parameters of each recipient's RCPT command.
-    var asked: [[UInt8]: String] = [:]
+    var recipientParameters: [[UInt8]: String] = [:]
     var content: [UInt8] = []
     var transaction: Transaction?
     /// The number of transactions that reached their final dot.
-    var completed = 0
+    var completedTransactionCount = 0
 
     mutating func reset() {
         hasMail = false
@@ -154,12 +154,12 @@ struct ServerDialogue {
         transaction = nil
         isEightBit = false
         isInternationalized = false
-        isProtected = false
-        asked = [:]
+        requiresTLS = false
+        recipientParameters = [:]
     }
 
     /// Removes and returns the next complete line, without its CRLF.
-    mutating func line() -> [UInt8]? {
+    mutating func popLine() -> [UInt8]? {
         guard let end = buffer.firstIndex(of: 0x0a) else { return nil }
         var line = Array(buffer[..<end])
         if line.last == 0x0d { line.removeLast() }

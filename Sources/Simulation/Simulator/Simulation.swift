@@ -32,12 +32,12 @@ package final class Simulation {
     /// All disks that are in a machine, or may be put back into one.
     var disks: [ReplicaID: SimulatedDisk] = [:]
     var lostDisks: [ReplicaID: Int] = [:]
-    var nextDisk = 0
+    var lastDiskNumber = 0
     var oracle = MailOracle()
     var reports = LateReports()
-    var chronicles: [JournalID: Chronicle] = [:]
+    var journalOracles: [JournalID: JournalOracle] = [:]
     /// Journals whose copies have changed in this step.
-    var dirty: Set<JournalID> = []
+    var changedJournals: Set<JournalID> = []
     var releases: [JournalEpoch: (at: Instant, machine: Int, process: Int)] = [:]
     /// Epochs whose owner has begun to hand over stranded mail.
     var strandedJournals: Set<JournalEpoch> = []
@@ -45,7 +45,7 @@ package final class Simulation {
     var internet = SimulatedInternet()
     var links: [LinkID: Link] = [:]
     /// Whether any machine's wall clock has stepped.
-    var hasStepped = false
+    var hasAnyClockStepped = false
     /// The latest revert of a disk to a snapshot. `lost` is the highest progress mark that a peer has seen and the snapshot lacks.
     var lastRevert: (machine: Machine, process: Int, disk: SimulatedDisk, lost: ProgressMark)?
     /// For scenarios: how long an upstream takes to answer a dot.
@@ -58,9 +58,9 @@ package final class Simulation {
     /// The keys of the cluster records that operators have written.
     var recordKeys: Set<String> = []
     var poisoned: Set<MessageID> = []
-    /// `ejected` holds the upstreams that a node has ejected; `unansweredByIncident` the messages whose final dot got no reply
+    /// `ejectedUpstreams` holds the upstreams that a node has ejected; `unansweredByIncident` the messages whose final dot got no reply
     /// because of an incident.
-    var ejected: Set<String> = []
+    var ejectedUpstreams: Set<String> = []
     var unansweredByIncident: Set<MessageID> = []
     /// Why the last attempt to finalize a version was refused; nil if it succeeded.
     var finalizeRefusal: String?
@@ -69,25 +69,26 @@ package final class Simulation {
     /// For scenarios: called for every new connection, with the upstream's name.
     package var onConnect: ((String, Instant) -> Void)?
     /// For scenarios: called for every new transaction.
-    package var onTransaction: ((Begun) -> Void)?
+    package var onTransaction: ((StartedTransaction) -> Void)?
 
     package init(_ plan: Plan) {
         self.plan = plan
         random = SeededRandom(seed: plan.seed ^ 0xbad0_5eed)
         network = SimulatedNetwork(nodes: plan.nodes)
         upstreams = plan.configuration.upstreams.enumerated().map {
-            SimulatedUpstream($1, whole: SimulatedUpstream.whole(plan.hasOptions ? $0 : nil))
+            SimulatedUpstream(
+                $1, fullCapabilities: SimulatedUpstream.fullCapabilities(plan.usesEnvelopeOptions ? $0 : nil))
         }
         totals.seeds = 1
-        for index in 0..<plan.nodes { machines.append(machine(index)) }
+        for index in 0..<plan.nodes { machines.append(makeMachine(index)) }
     }
 
-    private func machine(_ index: Int) -> Machine {
+    private func makeMachine(_ index: Int) -> Machine {
         let name = plan.nodes == 1 ? plan.configuration.replica.node : String(UnicodeScalar(UInt8(0x61 + index)))
         let disk = newDisk(of: name)
         var configuration = plan.configuration
         configuration.replica = ReplicaID(node: name, disk: disk.id)
-        let spread = plan.clocksBeyondBound ? 0.6 : plan.nodes == 1 ? 0 : 0.0499
+        let spread = plan.exceedsClockDriftBound ? 0.6 : plan.nodes == 1 ? 0 : 0.0499
         let clockStart = plan.nodes == 1 ? 0 : Int64.random(in: 0...1_000_000_000_000, using: &random)
         let drawn = spread == 0 ? 1 : 1 + spread * (2 * random.fraction() - 1)
         let machine = Machine(
@@ -98,9 +99,9 @@ package final class Simulation {
     }
 
     func newDisk(of name: String) -> SimulatedDisk {
-        nextDisk += 1
-        let id = DiskID(ULID(high: UInt64(nextDisk), low: random.next()))
-        let disk = SimulatedDisk(id: id, number: nextDisk)
+        lastDiskNumber += 1
+        let id = DiskID(ULID(high: UInt64(lastDiskNumber), low: random.next()))
+        let disk = SimulatedDisk(id: id, number: lastDiskNumber)
         disk.isNewCluster = plan.createsNewDisks
         disks[ReplicaID(node: name, disk: id)] = disk
         return disk
@@ -111,7 +112,7 @@ package final class Simulation {
     /// Runs all three phases.
     package func run() {
         start()
-        chaos()
+        runChaosPhase()
         settle()
     }
 
@@ -128,27 +129,31 @@ package final class Simulation {
         scheduleFaults()
     }
 
-    package func chaos() { run(until: scheduler.now + plan.duration) }
+    package func runChaosPhase() { run(until: scheduler.now + plan.duration) }
 
     package func run(until end: Instant) {
-        while violation == nil, let action = scheduler.next(before: end) { turn(action) }
-        totals.simulated = scheduler.now - Simulation.beginning
+        while violation == nil, let action = scheduler.next(before: end) { runTurn(action) }
+        totals.simulatedTime = scheduler.now - Simulation.beginning
     }
 
-    func turn(_ action: () -> Void) {
+    func runTurn(_ action: () -> Void) {
         totals.turns += 1
         action()
         for machine in machines { step(machine) }
         checkJournals()
-        for machine in machines { if let misuse = machine.disk.misuse { fail("\(machine.name): \(misuse)") } }
+        for machine in machines {
+            if let misuse = machine.disk.firstInvalidRequest { fail("\(machine.name): \(misuse)") }
+        }
         if totals.turns > plan.turnLimit { fail("\(totals.turns) turns and no end") }
     }
 
     // MARK: Faults and tracing
 
     /// Decides at random whether this fault occurs now, if the plan enables it. Counts it if so.
-    func injects(_ fault: Fault, _ probability: Double) -> Bool {
-        guard !isHealed, !awaitsWitness, plan.faults.contains(fault), random.chance(probability) else { return false }
+    func rollFault(_ fault: Fault, _ probability: Double) -> Bool {
+        guard !isHealed, !isAwaitingRevertDetection, plan.faults.contains(fault), random.chance(probability) else {
+            return false
+        }
         count(fault)
         return true
     }
@@ -158,18 +163,18 @@ package final class Simulation {
     package func fail(_ text: String) {
         guard violation == nil else { return }
         violation = text
-        say("VIOLATION: \(text)")
+        logTrace("VIOLATION: \(text)")
     }
 
-    func say(_ text: @autoclosure () -> String) {
+    func logTrace(_ text: @autoclosure () -> String) {
         guard let trace else { return }
-        trace("\(Simulation.clock(scheduler.now)) \(text())")
+        trace("\(Simulation.elapsedTimeText(scheduler.now)) \(text())")
     }
 
-    func mix(_ value: UInt64) { fingerprint = (fingerprint ^ value) &* 1_099_511_628_211 }
+    func mixIntoFingerprint(_ value: UInt64) { fingerprint = (fingerprint ^ value) &* 1_099_511_628_211 }
 
     /// Formats the time since the start of the run, as in `1:02:03.000004`.
-    private static func clock(_ instant: Instant) -> String {
+    private static func elapsedTimeText(_ instant: Instant) -> String {
         let micros = instant.nanoseconds / 1000 - 3_600_000_000
         func padded(_ value: Int64, _ width: Int) -> String {
             let digits = String(value)
@@ -180,7 +185,7 @@ package final class Simulation {
             "\(seconds / 3600):\(padded(seconds / 60 % 60, 2)):\(padded(seconds % 60, 2)).\(padded(micros % 1_000_000, 6))"
     }
 
-    func ticket() -> Ticket {
+    func makeTicket() -> Ticket {
         nextTicket += 1
         return Ticket(nextTicket)
     }

@@ -5,33 +5,36 @@ import Primitives
 /// Nodes that return with outdated state, because their disk was reverted to a snapshot or they were down for a long time.
 extension Simulation {
     func scheduleReverts() {
-        occasionally(plan.duration / 4) { simulation in
+        scheduleAtRandomIntervals(plan.duration / 4) { simulation in
             let machine = simulation.random.pick(simulation.machines)
             let snapshot = machine.disk.snapshot()
             simulation.scheduler.after(simulation.random.duration(.seconds(2)...(.seconds(20)))) {
                 [unowned simulation] in
-                simulation.revertIfWitnessed(machine, to: snapshot)
+                simulation.revertIfDetectable(machine, to: snapshot)
             }
         }
     }
 
     /// Whether the reverted node has yet to hear from a witness, a peer that detects the revert (`protocol.md`, 'Reverted disk').
     /// Recovery is guaranteed only if a witness responds in time, so no new fault starts meanwhile.
-    var awaitsWitness: Bool { lastRevert.map { $0.disk.progress.lost < $0.lost } ?? false }
+    var isAwaitingRevertDetection: Bool { lastRevert.map { $0.disk.progress.highestLostMark < $0.lost } ?? false }
 
     /// Whether a drain restarted the reverted node before its slow disk had stored the witness's progress mark.
-    var isWitnessLate: Bool { awaitsWitness && lastRevert.map { $0.machine.process > $0.process } == true }
+    var didRestartBeforeRevertDetection: Bool {
+        isAwaitingRevertDetection && lastRevert.map { $0.machine.processNumber > $0.process } == true
+    }
 
-    private func revertIfWitnessed(_ machine: Machine, to snapshot: SimulatedDisk) {
+    private func revertIfDetectable(_ machine: Machine, to snapshot: SimulatedDisk) {
         let witnesses = live.filter { $0 !== machine && !$0.isDraining && !$0.isWaitingForClients }
-        guard !isHealed, !awaitsWitness, mayBreak(machine.replica), snapshot.reverts == machine.disk.reverts,
+        guard !isHealed, !isAwaitingRevertDetection, mayDamageReplica(machine.replica),
+            snapshot.revertCount == machine.disk.revertCount,
             snapshot.version == machine.disk.version, let saved = snapshot.progress.runs.last,
             let seen = witnesses.compactMap({ $0.disk.progress.peers[machine.replica] }).max(), seen > saved,
-            seen > machine.disk.progress.lost
+            seen > machine.disk.progress.highestLostMark
         else { return }
         network.heal()
         revert(machine, to: snapshot)
-        lastRevert = (machine, machine.process + 1, snapshot, seen)
+        lastRevert = (machine, machine.processNumber + 1, snapshot, seen)
         for other in machines where other !== machine { resume(other) }
         boot(machine)
     }
@@ -39,21 +42,21 @@ extension Simulation {
     /// Kills the node and replaces its disk by the snapshot. The node stays down.
     func revert(_ machine: Machine, to snapshot: SimulatedDisk) {
         count(.revertedDisk)
-        say("\(machine.name) is reverted to a snapshot")
-        die(machine, losing: .nothing, restarts: false)
-        snapshot.reverts += 1
-        snapshot.revertedJournals = Set(chronicles.keys)
-        snapshot.changed = Set(chronicles.keys)
+        logTrace("\(machine.name) is reverted to a snapshot")
+        killProcess(machine, losing: .nothing, restarts: false)
+        snapshot.revertCount += 1
+        snapshot.revertedJournals = Set(journalOracles.keys)
+        snapshot.changedJournals = Set(journalOracles.keys)
         machine.disk = snapshot
         disks[machine.replica] = snapshot
     }
 
-    func keepSomeoneAway() {
+    func injectLongAbsence() {
         guard machines.allSatisfy(\.isLive) else { return }
         count(.longAbsence)
         let machine = random.pick(machines)
-        say("\(machine.name) goes away")
-        die(machine, losing: .nothing, restarts: false)
+        logTrace("\(machine.name) goes away")
+        killProcess(machine, losing: .nothing, restarts: false)
         scheduler.after(random.duration(.seconds(10)...(.seconds(40)))) { [unowned self] in boot(machine) }
     }
 
@@ -97,7 +100,7 @@ extension Simulation {
         let simulation = threeNodes(mutations)
         simulation.queueMessages(at: 0)
         let snapshot = simulation.machines[0].disk.snapshot()
-        simulation.set("up1", [:])
+        simulation.setFaults("up1", [:])
         for node in 0..<3 {
             simulation.kill(node)
             simulation.start(node)
@@ -109,7 +112,7 @@ extension Simulation {
     }
 
     private func queueMessages(at node: Int) {
-        set("up1", [.refuseConnect: 1])
+        setFaults("up1", [.refuseConnect: 1])
         send(to: ["r@example.net"], at: node)
         run(for: .seconds(3))
     }
@@ -125,9 +128,13 @@ extension SimulatedDisk {
     /// A copy of the disk's current contents, like a snapshot of a running virtual machine.
     func snapshot() -> SimulatedDisk {
         let copy = SimulatedDisk(id: id, number: number)
-        (copy.files, copy.originals, copy.promises, copy.tombstones) = (files, originals, promises, tombstones)
-        (copy.acquainted, copy.records, copy.version, copy.isNewCluster) = (acquainted, records, version, isNewCluster)
-        (copy.progress, copy.reverts, copy.markedWithoutFile) = (progress, reverts, markedWithoutFile)
+        (copy.files, copy.framesBeforeCompaction, copy.promises, copy.tombstones) = (
+            files, framesBeforeCompaction, promises, tombstones
+        )
+        (copy.knownPeers, copy.records, copy.version, copy.isNewCluster) = (knownPeers, records, version, isNewCluster)
+        (copy.progress, copy.revertCount, copy.damagedJournalsWithoutFile) = (
+            progress, revertCount, damagedJournalsWithoutFile
+        )
         copy.acknowledgedEpochs = acknowledgedEpochs
         return copy
     }

@@ -7,7 +7,7 @@ import SMTP
 /// Compares what `baton status` says with the simulator's own records (`ops/docs/reference/health.md`).
 extension Simulation {
     /// How long the headline may take to follow what happens to mail.
-    static let headlineDelay = Duration.seconds(60)
+    static let maximumStatusLag = Duration.seconds(60)
 
     /// What `baton status` shows on this node, which asks the peers that it reaches. Nil if the node does not respond.
     package func clusterStatus(at node: Int = 0) -> StatusAnswer? {
@@ -26,12 +26,12 @@ extension Simulation {
     }
 
     /// No node may call the cluster healthy while mail suffers.
-    func checkSufferingIsShown() {
-        guard let suffering else { return }
-        totals.readsDuringDelays += 1
+    func checkMailDelayIsReported() {
+        guard let mailDelayDescription else { return }
+        totals.statusReadsDuringDelays += 1
         for machine in live {
             guard let status = clusterStatus(at: machine.index), status.verdict == .healthy else { continue }
-            fail("\(suffering), but \(machine.name) says '\(status.summary)'")
+            fail("\(mailDelayDescription), but \(machine.name) says '\(status.summary)'")
         }
     }
 
@@ -43,16 +43,16 @@ extension Simulation {
         }
     }
 
-    /// Describes how mail has suffered for `headlineDelay`; nil if it has not.
-    private var suffering: String? {
-        let mail = oracle.order.compactMap { oracle.messages[$0] }
+    /// Describes how mail has suffered for `maximumStatusLag`; nil if it has not.
+    private var mailDelayDescription: String? {
+        let mail = oracle.messageIDsInOrder.compactMap { oracle.messages[$0] }
         let overdue = mail.filter(isOverdue)
         guard let newest = overdue.map(\.submitted).max() else { return nil }
         func departures(of mail: [TrackedMessage]) -> [Instant] {
-            mail.flatMap { Set($0.recipients.compactMap(\.leftAt)) }
+            mail.flatMap { Set($0.recipients.compactMap(\.deliveryCommittedAt)) }
         }
         func recent(_ mail: [TrackedMessage]) -> Int {
-            departures(of: mail).count { clock - $0 < Simulation.headlineDelay }
+            departures(of: mail).count { clock - $0 < Simulation.maximumStatusLag }
         }
         if !departures(of: mail).contains(where: { $0 > newest + .seconds(-1) }) {
             return "\(overdue.count) messages wait, such as \(overdue[0].id.short), and nothing has left since"
@@ -72,7 +72,7 @@ extension Simulation {
         var age = clock - message.submitted
         if case .interval(let seconds) = message.options.hold { age -= .seconds(Int64(seconds)) }
         guard message.answer == .queued, message.isPending, message.isNewestCommitted, !message.isDamaged,
-            !message.wasReleased, age >= Simulation.headlineDelay
+            !message.wasReleased, age >= Simulation.maximumStatusLag
         else { return false }
         return message.recipients.contains { recipient in
             guard recipient.final == nil, !recipient.isHeld, recipient.resentFrom.isEmpty else { return false }
@@ -80,7 +80,7 @@ extension Simulation {
             let mayGoDirect = upstreams.contains { $0.settings.kind == .mx }
             guard let deferral = recipient.deferral, !(deferral.isFailover && mayGoDirect) else { return !mayGoDirect }
             let isRelayed = upstreams.contains { $0.name == deferral.upstream && $0.settings.kind == .smtp }
-            let against = ReplyClassifier.standard.classify(deferral.reply, at: nil, provider: nil).against
+            let against = ReplyClassifier.standard.classify(deferral.reply, at: nil, provider: nil).attribution
             let isRecipientsFault =
                 against == .recipient || against == .domain || [1, 2].contains(deferral.reply.enhanced?.subject)
             return isRelayed && !deferral.isGreylisting && !isRecipientsFault
@@ -88,14 +88,14 @@ extension Simulation {
     }
 
     /// Kills as many nodes as `status` says may fail. Mail must still be accepted and delivered.
-    func checkNodesMayFail() {
+    func checkClaimedFaultTolerance() {
         guard violation == nil, !live.isEmpty, let status = clusterStatus(at: random.pick(live).index),
             status.copies.mayFail > 0
         else { return }
-        totals.testedFailures += 1
+        totals.faultToleranceChecks += 1
         let victims = live.shuffled(using: &random).prefix(status.copies.mayFail)
         let earlier = oracle.unfinished
-        for machine in victims { die(machine, losing: .unsynced, restarts: false) }
+        for machine in victims { killProcess(machine, losing: .unsynced, restarts: false) }
         run(for: plan.configuration.lease * 3 + .seconds(10))
         let sent = live.compactMap { send(to: ["r\(nextToken)@example.org"], at: $0.index) }
         let deadline = clock + .minutes(3)

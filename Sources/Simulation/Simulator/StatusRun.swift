@@ -22,7 +22,7 @@ package struct StatusRun {
         guard seed % 2 == 0 else { return runRandomPlan(seed: seed, trace: trace) }
         var run = StatusRun(seed: seed)
         run.simulation.trace = trace
-        run.simulation.say("\(run.situation), a message every \(run.interval.short)")
+        run.simulation.logTrace("\(run.situation), a message every \(run.interval.short)")
         switch run.situation {
         case .incident: run.playIncident(refusals.filter { !$0.concernsRecipient }.map(\.reply))
         case .deferredSender: run.playDeferredSender()
@@ -37,7 +37,7 @@ package struct StatusRun {
     private static func runRandomPlan(seed: UInt64, trace: ((String) -> Void)?) -> Simulation {
         var plan = Plan(seed: seed, nodes: [1, 3, 1, 1, 3, 1, 1, 5][Int(seed / 2 % 8)])
         if seed % 5 == 0 { plan.useLateReports() } else if seed % 7 == 0 { plan.useStaleNodes() }
-        if plan.isDense {
+        if plan.isMultiNode {
             plan.duration += .seconds(40)
             plan.faultProfileEvery = plan.faultProfileEvery * 3
         }
@@ -47,7 +47,7 @@ package struct StatusRun {
         let end = simulation.clock + plan.duration
         while simulation.clock < end, simulation.violation == nil {
             simulation.run(for: max(pollInterval, plan.duration / 500))
-            simulation.checkSufferingIsShown()
+            simulation.checkMailDelayIsReported()
         }
         checkRecovery(of: simulation)
         return simulation
@@ -57,13 +57,13 @@ package struct StatusRun {
         for index in simulation.upstreams.indices {
             simulation.upstreams[index].incident = nil
             simulation.upstreams[index].refusal = nil
-            simulation.upstreams[index].blocks = [:]
+            simulation.upstreams[index].blockedDomainReplies = [:]
             simulation.upstreams[index].barriers = [:]
         }
         simulation.settle()
-        simulation.run(for: Simulation.headlineDelay)
+        simulation.run(for: Simulation.maximumStatusLag)
         simulation.checkHealthy("a minute after the last fault and the last mail")
-        simulation.checkNodesMayFail()
+        simulation.checkClaimedFaultTolerance()
     }
 
     private init(seed: UInt64) {
@@ -94,9 +94,9 @@ package struct StatusRun {
             var incident = Incident(wordings: wordings, &random)
             incident.began = simulation.clock
             simulation.upstreams[index].incident = incident
-            simulation.say("incident: \(incident)")
+            simulation.logTrace("incident: \(incident)")
         }
-        send(for: max(.seconds(100), interval * 5)) { $0.checkSufferingIsShown() }
+        send(for: max(.seconds(100), interval * 5)) { $0.checkMailDelayIsReported() }
     }
 
     /// One small sender's mail waits, while all other mail leaves.
@@ -107,13 +107,13 @@ package struct StatusRun {
             simulation.upstreams[index].refusedSenders = [Array("app@small.example".utf8)]
         }
         for _ in 0..<3 { submit(from: "app@small.example") }
-        send(for: .seconds(100)) { $0.checkSufferingIsShown() }
+        send(for: .seconds(100)) { $0.checkMailDelayIsReported() }
     }
 
     /// Dead addresses, full mailboxes and a greylisting domain.
     private mutating func playOrdinaryMail() {
         for index in simulation.upstreams.indices {
-            simulation.upstreams[index].blocks = [
+            simulation.upstreams[index].blockedDomainReplies = [
                 "firm0.example": Reply(451, 4, 7, 1, "Greylisted, please try again in 300 seconds"),
                 "firm1.example": Reply(452, 4, 2, 2, "Mailbox full"),
             ]
@@ -133,13 +133,13 @@ package struct StatusRun {
     private mutating func playNodeFaults() {
         send(for: .seconds(5))
         for machine in simulation.machines.shuffled(using: &random).prefix(random.pick([0, 1, 1, 2, 2])) {
-            damage(machine)
+            injectRandomFault(machine)
         }
-        send(for: .seconds(80)) { $0.checkSufferingIsShown() }
-        simulation.checkNodesMayFail()
+        send(for: .seconds(80)) { $0.checkMailDelayIsReported() }
+        simulation.checkClaimedFaultTolerance()
     }
 
-    private mutating func damage(_ machine: Machine) {
+    private mutating func injectRandomFault(_ machine: Machine) {
         switch random.number(0...7) {
         case 0: simulation.kill(machine.index)
         case 1: simulation.pause(machine, for: .hours(1))
@@ -149,7 +149,7 @@ package struct StatusRun {
             machine.disk.isFull = true
             simulation.reportDiskSpace(machine)
         case 5: simulation.write(record: "drain/\(machine.name)", Array("somebody".utf8), at: machine)
-        case 6: if simulation.mayBreak(machine.replica) { simulation.wipe(machine.index) }
+        case 6: if simulation.mayDamageReplica(machine.replica) { simulation.wipe(machine.index) }
         default:
             for upstream in simulation.upstreams {
                 simulation.setBarrier(.refused, from: machine.index, to: upstream.name)
@@ -171,7 +171,7 @@ package struct StatusRun {
 
     private mutating func submit(from sender: String, isDead: Bool = false) {
         // Like a load balancer, prefer the nodes that are ready.
-        let ready = simulation.live.filter { $0.node?.admission(at: $0.now(simulation.clock)) == nil }
+        let ready = simulation.live.filter { $0.node?.admissionRefusal(at: $0.now(simulation.clock)) == nil }
         let recipient = "\(isDead ? "dead" : "r")\(simulation.nextToken)@\(random.pick(Self.domains))"
         simulation.send(
             from: sender, to: [recipient], at: random.pick(ready.isEmpty ? simulation.machines : ready).index)

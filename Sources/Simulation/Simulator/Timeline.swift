@@ -40,7 +40,7 @@ extension NodeEvent {
         case .dotSent(let connection): "connection \(connection.number): dot written"
         case .transactionEnded(let connection, let result):
             "connection \(connection.number): transaction \(result.id) ended: "
-                + result.recipients.map { "\($0.words)" }.joined(separator: ", ")
+                + result.recipients.map { "\($0.summary)" }.joined(separator: ", ")
                 + (result.connectionUsable ? "" : "; not usable") + (result.staleConnection ? "; stale" : "")
         case .connectionClosed(let connection): "connection \(connection.number) closed while idle"
         case .suppressions: "response of the store"
@@ -71,7 +71,7 @@ extension NodeEvent {
 }
 
 extension RecipientResult {
-    fileprivate var words: String {
+    fileprivate var summary: String {
         switch outcome {
         case .delivered: "delivered"
         case .deferred(let reply): "deferred (\(reply))"
@@ -155,7 +155,7 @@ extension NodeEffect {
 
     /// Whether a crash may be injected after this effect. Heartbeats are too frequent, and network faults cover their
     /// loss.
-    var mayCrash: Bool { !isHeartbeat }
+    var allowsCrashInjection: Bool { !isHeartbeat }
 }
 
 extension LogEvent {
@@ -200,8 +200,8 @@ extension LogEvent {
         case .providerOutage(let provider, let reply): "\(provider) rejects known addresses: \(reply)"
         case .suppressed(let entry): "suppressed \(entry.address): \(entry.reason)"
         case .suppressionsChanged(let added, let removed, _, _): "suppressions: \(added) added, \(removed) removed"
-        case .ruled(let rule): "rule: mail \(rule.subject.words), \(rule.action.word)"
-        case .ruleEnded(let rule): "rule ended: mail \(rule.subject.words), \(rule.action.word)"
+        case .ruled(let rule): "rule: mail \(rule.subject.descriptionPhrase), \(rule.action.keyword)"
+        case .ruleEnded(let rule): "rule ended: mail \(rule.subject.descriptionPhrase), \(rule.action.keyword)"
         case .diskLow(let free): "disk low, \(free) free"
         case .diskOK: "disk ok"
         case .diskStalled: "disk stalled"
@@ -215,7 +215,7 @@ extension ClusterEvent {
         switch self {
         case .greeted(let peer, let incarnation): "greeted by \(peer), incarnation \(incarnation)"
         case .disconnected(let peer, let end): "disconnected from \(peer): \(end)"
-        case .knocked(let peer, let knock): "knocked at \(peer): \(knock)"
+        case .portProbed(let peer, let knock): "knocked at \(peer): \(knock)"
         case .received(let message, let peer, _): "from \(peer): \(message.summary)"
         case .progressStored: "progress stored"
         case .stored(let journal, let mark): "\(journal.short) stored up to mark \(mark.number)"
@@ -230,8 +230,8 @@ extension ClusterRequest {
         switch self {
         case .send(let peer, let message): "to \(peer): \(message.summary)"
         case .disk(let request): request.summary
-        case .knock(let peer): "knock at \(peer)"
-        case .met(let peer): "met \(peer)"
+        case .probePort(let peer): "knock at \(peer)"
+        case .rememberPeerDisk(let peer): "met \(peer)"
         case .stop(let reason): "stop: \(reason)"
         }
     }
@@ -239,10 +239,10 @@ extension ClusterRequest {
     /// A hash of the request's kind and main parameters, without its payload.
     var fingerprint: UInt64 {
         switch self {
-        case .send(let peer, let message): 30 ^ peer.disk.bits.low ^ message.number << 8
+        case .send(let peer, let message): 30 ^ peer.disk.bits.low ^ message.kindFingerprint << 8
         case .disk(let request): request.fingerprint
-        case .knock: 38
-        case .met: 39
+        case .probePort: 38
+        case .rememberPeerDisk: 39
         case .stop: 40
         }
     }
@@ -286,7 +286,7 @@ extension Message {
     }
 
     /// Distinguishes the main kinds of messages in the fingerprint.
-    fileprivate var number: UInt64 {
+    fileprivate var kindFingerprint: UInt64 {
         switch self {
         case .pulse: 1
         case .pulseReply: 2
@@ -305,7 +305,7 @@ extension Message {
 extension ClaimAnswers.Item {
     fileprivate var summary: String {
         switch self {
-        case .would(let offer): "would \(offer.journal.short) epoch \(offer.epoch)"
+        case .wouldGrant(let offer): "would \(offer.journal.short) epoch \(offer.epoch)"
         case .granted(let offer):
             "granted \(offer.journal.short) epoch \(offer.epoch) with \(offer.lastEpoch)/\(offer.end)"
                 + (offer.isWhole ? "" : ", not whole")
@@ -323,11 +323,11 @@ extension DiskRequest {
             "promise \(journal.short) to \(promise.owner) in epoch \(promise.epoch), mark \(mark.number)"
         case .write(let journal, let offset, let bytes, let mark):
             "write \(bytes.count) bytes to \(journal.short) at \(offset), mark \(mark.number)"
-        case .cut(let journal, let end, _): "cut \(journal.short) to \(end)"
+        case .truncate(let journal, let end, _): "cut \(journal.short) to \(end)"
         case .writeTombstone(let tombstone, _): "entomb \(tombstone.journal.short)"
         case .forgetTombstone(let journal): "forget the tombstone of \(journal.short)"
-        case .damaged(let journal): "\(journal.short) is not whole"
-        case .whole(let journal): "\(journal.short) is whole again"
+        case .markDamaged(let journal): "\(journal.short) is not whole"
+        case .clearDamagedMark(let journal): "\(journal.short) is whole again"
         case .read(let request): "read \(request.count) bytes of \(request.journal.short) at \(request.offset)"
         case .scan(let journal, let scan, let end): "scan \(scan) of \(journal.short) up to \(end)"
         case .storeRecords(let bytes, let offset, let version):
@@ -345,11 +345,11 @@ extension DiskRequest {
         switch self {
         case .storePromise(let journal, let promise, _): 31 ^ journal.ulid.low ^ promise.epoch
         case .write(let journal, let offset, let bytes, _): 32 ^ journal.ulid.low ^ offset ^ UInt64(bytes.count) << 32
-        case .cut(let journal, let end, _): 33 ^ journal.ulid.low ^ end
+        case .truncate(let journal, let end, _): 33 ^ journal.ulid.low ^ end
         case .writeTombstone(let tombstone, _): 34 ^ tombstone.journal.ulid.low
         case .forgetTombstone(let journal): 35 ^ journal.ulid.low
-        case .whole(let journal): 36 ^ journal.ulid.low
-        case .damaged(let journal): 44 ^ journal.ulid.low
+        case .clearDamagedMark(let journal): 36 ^ journal.ulid.low
+        case .markDamaged(let journal): 44 ^ journal.ulid.low
         case .read(let request): 37 ^ request.journal.ulid.low ^ request.offset
         case .scan(let journal, let scan, _): 2 ^ journal.ulid.low ^ scan
         case .storeRecords(let bytes, _, let version): 3 ^ version << 8 ^ UInt64(bytes.count) << 32

@@ -10,16 +10,16 @@ extension Simulation {
     func step(_ machine: Machine) {
         guard !machine.inbox.isEmpty, !machine.isPaused else { return }
         var effects: [NodeEffect] = []
-        let owner = machine.process
-        while violation == nil, !machine.inbox.isEmpty, machine.node != nil, machine.process == owner {
+        let owner = machine.processNumber
+        while violation == nil, !machine.inbox.isEmpty, machine.node != nil, machine.processNumber == owner {
             let event = machine.inbox.removeFirst()
-            say("\(machine.name) → \(event.summary)")
+            logTrace("\(machine.name) → \(event.summary)")
             if case .contentRead = event { machine.lastContentRead = scheduler.now }
-            if case .cluster(let event) = event { heard(event, machine) }
+            if case .cluster(let event) = event { recordReceivedMessage(event, machine) }
             effects.removeAll(keepingCapacity: true)
             machine.node?.handle(event, at: machine.now(scheduler.now), into: &effects)
             totals.steps += 1
-            mix(UInt64(bitPattern: scheduler.now.nanoseconds) ^ UInt64(machine.index))
+            mixIntoFingerprint(UInt64(bitPattern: scheduler.now.nanoseconds) ^ UInt64(machine.index))
             observe(machine)
             perform(effects, machine)
             // End the node's turn at random, so that some turns have one event and others have several.
@@ -39,51 +39,53 @@ extension Simulation {
     }
 
     func perform(_ effects: [NodeEffect], _ machine: Machine) {
-        let owner = machine.process
+        let owner = machine.processNumber
         for effect in effects {
-            guard violation == nil, machine.process == owner, machine.node != nil else { return }
-            if trace != nil, !effect.isHeartbeat { say("  \(machine.name) ← \(effect.summary)") }
-            mix(effect.fingerprint)
+            guard violation == nil, machine.processNumber == owner, machine.node != nil else { return }
+            if trace != nil, !effect.isHeartbeat { logTrace("  \(machine.name) ← \(effect.summary)") }
+            mixIntoFingerprint(effect.fingerprint)
             carryOut(effect, machine)
-            if !isHealed, plan.crashPerEffect > 0, effect.mayCrash, random.chance(plan.crashPerEffect) {
-                crashSomehow(machine)
+            if !isHealed, plan.crashProbabilityPerEffect > 0, effect.allowsCrashInjection,
+                random.chance(plan.crashProbabilityPerEffect)
+            {
+                injectRandomCrash(machine)
             }
         }
     }
 
     func scheduleTick(_ machine: Machine) {
-        guard let deadline = machine.borrow({ $0.nextDeadline() }) ?? nil, !machine.isPaused else { return }
+        guard let deadline = machine.withNode({ $0.nextDeadline() }) ?? nil, !machine.isPaused else { return }
         let due = machine.trueTime(deadline)
         if let next = machine.nextTick, next <= due, next >= scheduler.now { return }
         let late = random.chance(0.5) ? Duration.zero : random.duration(.zero...(.milliseconds(2)))
         let when = max(due, scheduler.now) + late
         machine.nextTick = when
-        let owner = machine.process
+        let owner = machine.processNumber
         scheduler.at(when) { [unowned self] in
-            guard machine.process == owner, machine.nextTick == when else { return }
+            guard machine.processNumber == owner, machine.nextTick == when else { return }
             machine.whenLive { [unowned self] in tick(machine) }
         }
     }
 
     private func tick(_ machine: Machine) {
         machine.nextTick = nil
-        if scheduler.now - machine.ticksSince > .milliseconds(500) {
-            machine.ticksSince = scheduler.now
-            machine.ticksNow = 0
+        if scheduler.now - machine.tickWindowStart > .milliseconds(500) {
+            machine.tickWindowStart = scheduler.now
+            machine.ticksInWindow = 0
         }
-        machine.ticksNow += 1
-        if machine.ticksNow > 1000 { fail("\(machine.name) asks for one tick after another") }
+        machine.ticksInWindow += 1
+        if machine.ticksInWindow > 1000 { fail("\(machine.name) asks for one tick after another") }
         feed(machine, .tick)
     }
 
     /// Runs `body` after `wait`, unless the machine's process has ended by then. A paused process runs it when it
     /// resumes.
-    func later(_ wait: Duration, _ machine: Machine, _ body: @escaping () -> Void) {
-        let owner = machine.process
+    func scheduleAfter(_ wait: Duration, _ machine: Machine, _ body: @escaping () -> Void) {
+        let owner = machine.processNumber
         scheduler.after(wait) {
-            guard machine.process == owner, machine.node != nil else { return }
+            guard machine.processNumber == owner, machine.node != nil else { return }
             machine.whenLive {
-                if machine.process == owner, machine.node != nil { body() }
+                if machine.processNumber == owner, machine.node != nil { body() }
             }
         }
     }
@@ -93,43 +95,43 @@ extension Simulation {
     /// Schedules the disk's next round. The disk keeps working while the process is paused, and its events wait.
     func scheduleDisk(_ machine: Machine) {
         let disk = machine.disk
-        guard machine.node != nil, disk.round == nil, !machine.isDiskScheduled,
-            !disk.queue.isEmpty || !disk.stalled.isEmpty
+        guard machine.node != nil, disk.operationsInProgress == nil, !machine.isDiskScheduled,
+            !disk.queue.isEmpty || !disk.operationsAwaitingSpace.isEmpty
         else { return }
         machine.isDiskScheduled = true
-        let owner = machine.process
+        let owner = machine.processNumber
         let wake = random.duration(.zero...(.microseconds(100)))
         scheduler.after(wake) { [unowned self] in
-            guard machine.process == owner else { return }
+            guard machine.processNumber == owner else { return }
             machine.isDiskScheduled = false
             guard disk.beginRound() else { return }
             let start = max(scheduler.now, machine.stalledUntil ?? scheduler.now)
             scheduler.at(start + syncTime(machine) + machine.syncDelay) { [unowned self] in
-                guard machine.process == owner else { return }
-                endRound(machine)
+                guard machine.processNumber == owner else { return }
+                completeDiskRound(machine)
             }
         }
     }
 
-    private func endRound(_ machine: Machine) {
-        if injects(.failedSync, 0.0005) {
-            say("\(machine.name): a sync fails: the process ends")
-            return die(machine, losing: .unsynced)
+    private func completeDiskRound(_ machine: Machine) {
+        if rollFault(.failedSync, 0.0005) {
+            logTrace("\(machine.name): a sync fails: the process ends")
+            return killProcess(machine, losing: .unsynced)
         }
         let answers = machine.disk.endRound()
-        diskChanged(machine)
-        let owner = machine.process
+        recordDurableFrames(machine)
+        let owner = machine.processNumber
         machine.whenLive { [unowned self] in
-            guard machine.process == owner else { return }
+            guard machine.processNumber == owner else { return }
             for event in answers { feed(machine, event) }
         }
         scheduleDisk(machine)
     }
 
     private func syncTime(_ machine: Machine) -> Duration {
-        if injects(.slowDisk, 0.02) {
-            return random.duration(acrossOrdersOf: .milliseconds(100)...plan.slowestSync)
+        if rollFault(.slowDisk, 0.02) {
+            return random.duration(acrossOrdersOf: .milliseconds(100)...plan.maximumSyncTime)
         }
-        return random.duration(acrossOrdersOf: .microseconds(80)...machine.slowestSync)
+        return random.duration(acrossOrdersOf: .microseconds(80)...machine.maximumSyncTime)
     }
 }

@@ -7,26 +7,26 @@ import Primitives
 /// that cannot read that version.
 extension Simulation {
     /// Real nodes refuse a peer this old. Here it connects, so that the gate of every version is tested.
-    package static let older: ClosedRange<UInt32> = 1...1
-    package static let previous: ClosedRange<UInt32> = 1...3
-    package static let newer = VersionGate.readable
+    package static let oldestBuildVersions: ClosedRange<UInt32> = 1...1
+    package static let previousBuildVersions: ClosedRange<UInt32> = 1...3
+    package static let currentBuildVersions = VersionGate.readable
 
     /// Upgrades the nodes at random times and downgrades some again, while operators try to finalize a version.
     func scheduleUpgrades() {
-        guard plan.isMixed else { return }
+        guard plan.hasMixedVersions else { return }
         for machine in machines {
             let older = plan.olderBuilds[machine.index % plan.olderBuilds.count]
-            machine.build = random.chance(0.7) ? older : Simulation.newer
+            machine.installedBuildVersions = random.chance(0.7) ? older : Simulation.currentBuildVersions
             let when = random.duration(.zero...plan.duration)
-            scheduler.after(when) { [unowned self] in change(machine, to: Simulation.newer) }
+            scheduler.after(when) { [unowned self] in switchBuild(machine, to: Simulation.currentBuildVersions) }
             guard random.chance(0.3) else { continue }
             scheduler.after(random.duration(.zero...plan.duration)) { [unowned self] in
-                if !isHealed { change(machine, to: older) }
+                if !isHealed { switchBuild(machine, to: older) }
             }
         }
-        occasionally(plan.duration / 4) { simulation in
+        scheduleAtRandomIntervals(plan.duration / 4) { simulation in
             if let machine = simulation.live.isEmpty ? nil : simulation.random.pick(simulation.live) {
-                let newest = Simulation.newer.upperBound
+                let newest = Simulation.currentBuildVersions.upperBound
                 let next = min(machine.disk.version + 1, newest)
                 simulation.finalize(simulation.plan.finalizesEachVersion ? next : newest, at: machine)
             }
@@ -34,79 +34,87 @@ extension Simulation {
     }
 
     /// Installs another build, and restarts the process by a drain or a kill.
-    func change(_ machine: Machine, to build: ClosedRange<UInt32>) {
-        guard machine.build != build else { return }
-        say("\(machine.name) gets the build that reads \(build)")
+    func switchBuild(_ machine: Machine, to build: ClosedRange<UInt32>) {
+        guard machine.installedBuildVersions != build else { return }
+        logTrace("\(machine.name) gets the build that reads \(build)")
         totals.upgrades += 1
-        machine.build = build
-        if random.chance(0.5), machine.isLive { drain(machine) } else { die(machine, losing: .nothing) }
+        machine.installedBuildVersions = build
+        if random.chance(0.5), machine.isLive { drain(machine) } else { killProcess(machine, losing: .nothing) }
     }
 
     private func finalize(_ version: UInt32, at machine: Machine) {
-        let ticket = ticket()
-        machine.recordTickets[ticket] = Simulation.finalizing
+        let ticket = makeTicket()
+        machine.recordTickets[ticket] = Simulation.finalizeTicketLabel
         feed(machine, .finalize(ticket, version: version, reason: Array("somebody".utf8)))
     }
 
-    static let finalizing = "finalize"
+    static let finalizeTicketLabel = "finalize"
 
     /// Upgrades all machines, and retries finalizing until the newest version is active.
     func completeUpgrade() {
-        guard plan.isMixed else { return }
-        for machine in machines { change(machine, to: Simulation.newer) }
+        guard plan.hasMixedVersions else { return }
+        for machine in machines { switchBuild(machine, to: Simulation.currentBuildVersions) }
         finishFinalizing()
     }
 
     private func finishFinalizing() {
         guard violation == nil, !isFinalized else { return }
-        if let machine = machines.first(where: \.isLive) { finalize(Simulation.newer.upperBound, at: machine) }
+        if let machine = machines.first(where: \.isLive) {
+            finalize(Simulation.currentBuildVersions.upperBound, at: machine)
+        }
         scheduler.after(.seconds(2)) { [unowned self] in finishFinalizing() }
     }
 
     /// Whether the newest version is active on every node. It is always true unless the plan mixes builds.
     var isFinalized: Bool {
-        !plan.isMixed || machines.allSatisfy { $0.borrow { $0.mayWrite(Simulation.newer.upperBound) } == true }
+        !plan.hasMixedVersions
+            || machines.allSatisfy { $0.withNode { $0.mayWrite(Simulation.currentBuildVersions.upperBound) } == true }
     }
 
     /// Whether the installed build can start on this disk. If it is too old, the operator upgrades it and starts again.
     func mayBoot(_ machine: Machine) -> Bool {
-        guard machine.build.upperBound < machine.disk.version else { return true }
-        say("\(machine.name) does not start: its disk is marked with version \(machine.disk.version)")
-        machine.build = Simulation.newer
-        bootSoon(machine, within: plan.longestDowntime)
+        guard machine.installedBuildVersions.upperBound < machine.disk.version else { return true }
+        logTrace("\(machine.name) does not start: its disk is marked with version \(machine.disk.version)")
+        machine.installedBuildVersions = Simulation.currentBuildVersions
+        bootSoon(machine, within: plan.maximumDowntime)
         return false
     }
 
     /// Checks that the running build can read a frame that it receives or finds on its disk.
-    func checkReadable(_ place: Chronicle.Place, of journal: JournalID, _ machine: Machine) {
-        guard let version = chronicles[journal]?.written[place]?.version, version > machine.readable.upperBound else {
+    func checkReadable(_ place: JournalOracle.FramePosition, of journal: JournalID, _ machine: Machine) {
+        guard let version = journalOracles[journal]?.writtenFrames[place]?.version,
+            version > machine.readableVersions.upperBound
+        else {
             return
         }
-        fail("\(machine.name), which reads \(machine.readable), has a frame of version \(version) in \(journal.short)")
+        fail(
+            "\(machine.name), which reads \(machine.readableVersions), has a frame of version \(version) in \(journal.short)"
+        )
     }
 
     // MARK: Versions on peer connections
 
     /// Whether two nodes have the same active version, and so may connect. A node with the lower version is told the higher one.
-    func agree(_ a: Machine, _ b: Machine) -> Bool {
-        for (one, other) in [(a, b), (b, a)] where one.spoken.lowerBound > other.spoken.lowerBound {
-            feed(other, .cluster(.versionActive(one.spoken.lowerBound)))
+    func negotiateVersion(_ a: Machine, _ b: Machine) -> Bool {
+        for (one, other) in [(a, b), (b, a)]
+        where one.advertisedVersions.lowerBound > other.advertisedVersions.lowerBound {
+            feed(other, .cluster(.versionActive(one.advertisedVersions.lowerBound)))
         }
-        return a.spoken.lowerBound == b.spoken.lowerBound
+        return a.advertisedVersions.lowerBound == b.advertisedVersions.lowerBound
     }
 
     /// Activates a version on the machine, and closes its connections to peers that are not `ready`. On the remaining connections,
-    /// a new `Hello` precedes all further messages (`hearVersion`).
-    func speak(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>, _ machine: Machine) {
-        machine.spoken = versions
+    /// a new `Hello` precedes all further messages (`receiveHelloVersion`).
+    func activateVersions(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>, _ machine: Machine) {
+        machine.advertisedVersions = versions
         for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) where !ready.contains(peer.replica) {
-            endSoon(machines[index], machine, peer.connection, .endOfFile, after: networkDelay())
-            ended(machine, machines[index], peer.connection, .closedByUs)
+            scheduleDisconnect(machines[index], machine, peer.connection, .endOfFile, after: networkDelay())
+            reportDisconnect(machine, machines[index], peer.connection, .closedByUs)
         }
     }
 
     /// Simulates the `Hello` that precedes the first message of a higher version on a connection.
-    func hearVersion(_ version: UInt32, of sender: Machine, _ machine: Machine) {
+    func receiveHelloVersion(_ version: UInt32, of sender: Machine, _ machine: Machine) {
         guard version > machine.peers[sender.index]?.version ?? 0 else { return }
         machine.peers[sender.index]?.version = version
         feed(machine, .cluster(.versionActive(version)))
@@ -120,9 +128,9 @@ extension Simulation {
         let isGreeted = !machine.inbox.contains { event in
             if case .cluster(.versionActive) = event { true } else { false }
         }
-        if isGreeted, machine.borrow({ $0.mayWrite(peer.version) }) != true {
+        if isGreeted, machine.withNode({ $0.mayWrite(peer.version) }) != true {
             fail(
-                "\(machine.name), which reads \(machine.readable), is spoken to in version \(peer.version) by \(sender)"
+                "\(machine.name), which reads \(machine.readableVersions), is spoken to in version \(peer.version) by \(sender)"
             )
         }
     }
@@ -133,14 +141,14 @@ extension Simulation {
     /// Kills the node's process, and restarts it with this build.
     package func install(_ build: ClosedRange<UInt32>, on node: Int, mayFinalizeItself: Bool = false) {
         machines[node].disk.mayFinalizeItself = mayFinalizeItself
-        machines[node].build = build
+        machines[node].installedBuildVersions = build
         totals.upgrades += 1
-        die(machines[node], losing: .nothing)
+        killProcess(machines[node], losing: .nothing)
     }
 
     /// Runs `baton cluster finalize VERSION` and waits for `pause`. Returns the reason if it is refused.
     package func finalize(
-        _ version: UInt32 = Simulation.newer.upperBound, at node: Int, pause: Duration = .seconds(1)
+        _ version: UInt32 = Simulation.currentBuildVersions.upperBound, at node: Int, pause: Duration = .seconds(1)
     ) -> String? {
         finalizeRefusal = nil
         finalize(version, at: machines[node])
@@ -158,20 +166,20 @@ extension Simulation {
 
     /// Runs `baton node forget` on this node.
     package func forget(_ name: String, at node: Int) {
-        let ticket = ticket()
+        let ticket = makeTicket()
         machines[node].recordTickets[ticket] = "forgotten"
         feed(machines[node], .forget(ticket, name))
     }
 
     /// The active cluster version of each node; nil for a node that is down.
-    package var activeVersions: [UInt32?] { machines.map { $0.borrow { $0.activeVersion } } }
+    package var activeVersions: [UInt32?] { machines.map { $0.withNode { $0.activeVersion } } }
 
     /// All nodes are upgraded, and a version is finalized while one node's disk is slow.
     static func finalizing(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation {
         let simulation = threeNodes(mutations, seed: seed)
-        for node in 0..<3 { simulation.install(newer, on: node) }
+        for node in 0..<3 { simulation.install(currentBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
-        simulation.machines[2].slowestSync = .seconds(2)
+        simulation.machines[2].maximumSyncTime = .seconds(2)
         _ = simulation.finalize(at: 0)
         simulation.run(for: .seconds(5))
         return simulation

@@ -7,14 +7,14 @@ import Synchronization
 enum MutantSearch {
     static var names: [String] { Plan.mutants }
 
-    private final class Shared: Sendable {
+    private final class SharedProgress: Sendable {
         let progress: Mutex<Progress>
         init(_ progress: Progress) { self.progress = Mutex(progress) }
     }
 
     private struct Progress {
-        var next: UInt64
-        var caught: (seed: UInt64, nodes: Int, by: String)?
+        var nextSeed: UInt64
+        var detection: (seed: UInt64, nodes: Int, by: String)?
     }
 
     /// Prints the mutant's row for the table in `ops/mutants.md`. Returns the exit status, 0 if the mutant was
@@ -24,47 +24,47 @@ enum MutantSearch {
             Options.usage("this build has no mutants; use ops/mutants, which builds with them")
         }
         guard names.contains(name) else { Options.usage("unknown mutant \(name); --mutants lists them") }
-        RunningSeeds.watch()
+        RunningSeeds.installCrashHandler()
         if let seed = options.seed {
             let nodes = options.nodes(of: seed)
             let simulation = Runs.run(seed, nodes: nodes, options, mutant: name)
-            say("seed \(seed): \(simulation.violation ?? "no invariant was violated")")
+            printAndFlush("seed \(seed): \(simulation.violation ?? "no invariant was violated")")
             return simulation.violation == nil ? 1 : 0
         }
         if let violation = Simulation.scenario(without: name)?.violation {
-            say("| \(name) | \(violation) | by a scenario |")
+            printAndFlush("| \(name) | \(violation) | by a scenario |")
             return 0
         }
-        let last = options.first &+ UInt64(options.seeds) - 1
-        let shared = Shared(Progress(next: options.first))
+        let last = options.firstSeed &+ UInt64(options.seedCount) - 1
+        let shared = SharedProgress(Progress(nextSeed: options.firstSeed))
         await withTaskGroup(of: Void.self) { group in
             for job in 0..<options.jobs { group.addTask { searchForFailure(name, job, options, last, shared) } }
         }
-        guard let caught = shared.progress.withLock({ $0.caught }) else {
-            say("| \(name) | not caught | \(options.seeds) |")
+        guard let caught = shared.progress.withLock({ $0.detection }) else {
+            printAndFlush("| \(name) | not caught | \(options.seedCount) |")
             return 1
         }
-        let seeds = caught.seed - options.first + 1
-        say("| \(name) | \(caught.by) | \(seeds) |")
+        let seeds = caught.seed - options.firstSeed + 1
+        printAndFlush("| \(name) | \(caught.by) | \(seeds) |")
         return 0
     }
 
     private static func searchForFailure(
-        _ mutant: String, _ job: Int, _ options: Options, _ last: UInt64, _ shared: Shared
+        _ mutant: String, _ job: Int, _ options: Options, _ last: UInt64, _ shared: SharedProgress
     ) {
         while true {
             let seed = shared.progress.withLock { progress -> UInt64? in
-                guard progress.next <= last, progress.caught == nil else { return nil }
-                progress.next += 1
-                return progress.next - 1
+                guard progress.nextSeed <= last, progress.detection == nil else { return nil }
+                progress.nextSeed += 1
+                return progress.nextSeed - 1
             }
             guard let seed else { return }
             // Most safety checks matter only with several nodes.
-            let nodes = options.isMixed ? [3, 5, 3, 3][Int(seed % 4)] : options.nodes(of: seed)
+            let nodes = options.variesNodeCount ? [3, 5, 3, 3][Int(seed % 4)] : options.nodes(of: seed)
             let simulation = Runs.run(seed, nodes: nodes, options, mutant: mutant, job: job)
             guard let violation = simulation.violation else { continue }
             shared.progress.withLock { progress in
-                if progress.caught.map({ seed < $0.seed }) ?? true { progress.caught = (seed, nodes, violation) }
+                if progress.detection.map({ seed < $0.seed }) ?? true { progress.detection = (seed, nodes, violation) }
             }
         }
     }

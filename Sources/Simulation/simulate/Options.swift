@@ -3,9 +3,9 @@ import Simulator
 
 struct Options: Sendable {
     enum Nodes: Sendable {
-        case some(Int)
+        case fixed(Int)
         /// The seed determines the number of nodes.
-        case mix
+        case variedBySeed
     }
 
     /// The runs that need a table of replies, by their options.
@@ -16,12 +16,12 @@ struct Options: Sendable {
     }
 
     var seed: UInt64?
-    var seeds = 1000
+    var seedCount = 1000
     var minutes: Double?
-    var first: UInt64 = 1
-    var nodes = Nodes.mix
+    var firstSeed: UInt64 = 1
+    var nodes = Nodes.variedBySeed
     var jobs = 2
-    var shortest = Duration.zero
+    var minimumSimulatedTime = Duration.zero
     var mutant: String?
     /// If not empty, each seed runs `replyRun` with these replies instead of a random plan.
     var refusals: [Refusal] = []
@@ -31,21 +31,21 @@ struct Options: Sendable {
     var changesMembership = false
     var collectsEvents = false
     var hasProducers = false
-    var hasKeys = false
+    var usesIdempotencyKeys = false
     var hasStaleNodes = false
     var hasLateReports = false
-    var traces = false
-    var goesOn = false
-    var lists = false
+    var printsTrace = false
+    var continuesAfterFailure = false
+    var listsMutants = false
     var reportsScaling = false
 
-    var isMixed: Bool { if case .mix = nodes { true } else { false } }
+    var variesNodeCount: Bool { if case .variedBySeed = nodes { true } else { false } }
 
     func nodes(of seed: UInt64) -> Int {
         switch nodes {
-        case .some(let count): count
-        case .mix where changesMembership: [3, 5][Int(seed % 2)]
-        case .mix: [3, 1, 3, 5][Int(seed % 4)]
+        case .fixed(let count): count
+        case .variedBySeed where changesMembership: [3, 5][Int(seed % 2)]
+        case .variedBySeed: [3, 1, 3, 5][Int(seed % 4)]
         }
     }
 
@@ -96,34 +96,34 @@ struct Options: Sendable {
         while let word = words.popFirst() {
             switch word {
             case "--seed": options.seed = value(word) { UInt64($0) }
-            case "--seeds": options.seeds = value(word) { Int($0) }
-            case "--from": options.first = value(word) { UInt64($0) }
+            case "--seeds": options.seedCount = value(word) { Int($0) }
+            case "--from": options.firstSeed = value(word) { UInt64($0) }
             case "--minutes": options.minutes = value(word) { Double($0) }
             case "--jobs": options.jobs = value(word) { Int($0).flatMap { $0 > 0 ? $0 : nil } }
-            case "--shortest": options.shortest = .seconds(value(word) { Int64($0) })
+            case "--shortest": options.minimumSimulatedTime = .seconds(value(word) { Int64($0) })
             case "--nodes":
                 options.nodes = value(word) {
-                    $0 == "mix" ? .mix : Int($0).flatMap { [1, 3, 5].contains($0) ? .some($0) : nil }
+                    $0 == "mix" ? .variedBySeed : Int($0).flatMap { [1, 3, 5].contains($0) ? .fixed($0) : nil }
                 }
             case "--refusals", "--incidents", "--status":
                 options.replyRun = ReplyRun(rawValue: word) ?? .refusals
                 options.refusals = value(word) { file in
-                    let refusals = (try? String(contentsOfFile: file, encoding: .utf8)).map { Refusal.read($0) }
+                    let refusals = (try? String(contentsOfFile: file, encoding: .utf8)).map { Refusal.parseTable($0) }
                     return refusals?.isEmpty == false ? refusals : nil
                 }
             case "--mutant": options.mutant = value(word) { $0 }
-            case "--mutants": options.lists = true
+            case "--mutants": options.listsMutants = true
             case "--scaling": options.reportsScaling = true
-            case "--trace": options.traces = true
+            case "--trace": options.printsTrace = true
             case "--events": options.collectsEvents = true
             case "--reports": options.hasLateReports = true
             case "--restraint": options.checksRestraint = true
             case "--direct": options.deliversDirectly = true
             case "--membership": options.changesMembership = true
             case "--stale": options.hasStaleNodes = true
-            case "--keys": options.hasKeys = true
+            case "--keys": options.usesIdempotencyKeys = true
             case "--producers": options.hasProducers = true
-            case "--go-on": options.goesOn = true
+            case "--go-on": options.continuesAfterFailure = true
             case "--help", "-h": usage()
             default: usage("unknown option \(word)")
             }

@@ -4,26 +4,27 @@ import Simulator
 import Synchronization
 
 /// Prints a line and flushes it, so that it is not lost if the process crashes.
-func say(_ text: String) {
+func printAndFlush(_ text: String) {
     print(text)
     fflush(nil)
 }
 
 /// The seed and node count that each job is running, which the signal handler prints if the simulator itself crashes.
 enum RunningSeeds {
-    static let most = 64
+    static let maximumJobs = 64
     // Safe: each job writes only its own slots, and the signal handler only reads them, when the process is about to
     // end.
-    nonisolated(unsafe) static let places = UnsafeMutablePointer<UInt64>.allocate(capacity: 2 * most)
+    nonisolated(unsafe) static let seedAndNodeCountSlots = UnsafeMutablePointer<UInt64>.allocate(
+        capacity: 2 * maximumJobs)
 
-    static func watch() {
-        places.initialize(repeating: 0, count: 2 * most)
+    static func installCrashHandler() {
+        seedAndNodeCountSlots.initialize(repeating: 0, count: 2 * maximumJobs)
         for number in [SIGILL, SIGTRAP, SIGSEGV, SIGBUS, SIGABRT] { signal(number, printSeedOnCrash) }
     }
 
     static func set(_ job: Int, _ seed: UInt64, nodes: Int) {
-        places[2 * (job % most)] = seed
-        places[2 * (job % most) + 1] = UInt64(nodes)
+        seedAndNodeCountSlots[2 * (job % maximumJobs)] = seed
+        seedAndNodeCountSlots[2 * (job % maximumJobs) + 1] = UInt64(nodes)
     }
 }
 
@@ -43,11 +44,11 @@ private func printSeedOnCrash(_ number: Int32) {
         }
     }
     write("\nthe process crashed; to reproduce it, try each of these (with the same --shortest):\n")
-    for job in 0..<RunningSeeds.most where RunningSeeds.places[2 * job] != 0 {
+    for job in 0..<RunningSeeds.maximumJobs where RunningSeeds.seedAndNodeCountSlots[2 * job] != 0 {
         write("  ops/simulate --nodes ")
-        write(number: RunningSeeds.places[2 * job + 1])
+        write(number: RunningSeeds.seedAndNodeCountSlots[2 * job + 1])
         write(" --seed ")
-        write(number: RunningSeeds.places[2 * job])
+        write(number: RunningSeeds.seedAndNodeCountSlots[2 * job])
         write(" --trace\n")
     }
     signal(number, SIG_DFL)
@@ -60,11 +61,16 @@ enum Runs {
     ) -> Simulation {
         RunningSeeds.set(job, seed, nodes: nodes)
         defer { RunningSeeds.set(job, 0, nodes: 0) }
-        if options.checksRestraint { return RestraintRun.run(seed: seed, trace: options.traces ? { say($0) } : nil) }
-        if options.deliversDirectly { return DirectRun.run(seed: seed, trace: options.traces ? { say($0) } : nil) }
+        if options.checksRestraint {
+            return RestraintRun.run(seed: seed, trace: options.printsTrace ? { printAndFlush($0) } : nil)
+        }
+        if options.deliversDirectly {
+            return DirectRun.run(seed: seed, trace: options.printsTrace ? { printAndFlush($0) } : nil)
+        }
         if options.changesMembership {
             return MembershipRun.run(
-                seed: seed, nodes: max(3, nodes), mutant: mutant, trace: options.traces ? { say($0) } : nil)
+                seed: seed, nodes: max(3, nodes), mutant: mutant,
+                trace: options.printsTrace ? { printAndFlush($0) } : nil)
         }
         if !options.refusals.isEmpty {
             let run =
@@ -73,50 +79,50 @@ enum Runs {
                 case .incidents: IncidentRun.run
                 case .status: StatusRun.run
                 }
-            return run(seed, options.refusals, options.traces ? { say($0) } : nil)
+            return run(seed, options.refusals, options.printsTrace ? { printAndFlush($0) } : nil)
         }
         var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
         (plan.collectsEvents, plan.hasProducers) = (options.collectsEvents, options.hasProducers)
-        if options.hasKeys { plan.useKeyLookups() }
+        if options.usesIdempotencyKeys { plan.useKeyLookups() }
         if options.hasStaleNodes { plan.useStaleNodes() }
         if options.hasLateReports { plan.useLateReports() }
-        plan.duration = max(plan.duration, options.shortest)
+        plan.duration = max(plan.duration, options.minimumSimulatedTime)
         let simulation = Simulation(plan)
-        if options.traces { simulation.trace = { say($0) } }
+        if options.printsTrace { simulation.trace = { printAndFlush($0) } }
         simulation.run()
         return simulation
     }
 
-    static func one(_ seed: UInt64, _ options: Options) -> Int32 {
-        RunningSeeds.watch()
+    static func runSingleSeed(_ seed: UInt64, _ options: Options) -> Int32 {
+        RunningSeeds.installCrashHandler()
         let simulation = run(seed, nodes: options.nodes(of: seed), options)
-        if let violation = simulation.violation { say("seed \(seed): \(violation)") }
+        if let violation = simulation.violation { printAndFlush("seed \(seed): \(violation)") }
         print(simulation.totals.report)
         return simulation.violation == nil ? 0 : 1
     }
 
-    private final class Shared: Sendable {
+    private final class SharedProgress: Sendable {
         let progress: Mutex<Progress>
         init(_ progress: Progress) { self.progress = Mutex(progress) }
     }
 
     private struct Progress {
-        var next: UInt64
-        var last: UInt64
+        var nextSeed: UInt64
+        var lastSeed: UInt64
         var totals = Totals()
         var failures: [(seed: UInt64, text: String)] = []
         var lastPrinted: ContinuousClock.Instant
     }
 
-    static func many(_ options: Options) async -> Int32 {
-        RunningSeeds.watch()
+    static func runSeedRange(_ options: Options) async -> Int32 {
+        RunningSeeds.installCrashHandler()
         let clock = ContinuousClock()
         let began = clock.now
-        let last = options.minutes == nil ? options.first &+ UInt64(options.seeds) - 1 : .max
-        let shared = Shared(Progress(next: options.first, last: last, lastPrinted: began))
+        let last = options.minutes == nil ? options.firstSeed &+ UInt64(options.seedCount) - 1 : .max
+        let shared = SharedProgress(Progress(nextSeed: options.firstSeed, lastSeed: last, lastPrinted: began))
         await withTaskGroup(of: Void.self) { group in
             for job in 0..<options.jobs {
-                group.addTask { work(job, options, shared, began) }
+                group.addTask { runWorker(job, options, shared, began) }
             }
         }
         let took = clock.now - began
@@ -126,16 +132,17 @@ enum Runs {
         return failures.isEmpty ? 0 : 1
     }
 
-    private static func work(
-        _ job: Int, _ options: Options, _ shared: Shared, _ began: ContinuousClock.Instant
+    private static func runWorker(
+        _ job: Int, _ options: Options, _ shared: SharedProgress, _ began: ContinuousClock.Instant
     ) {
         while true {
             let now = ContinuousClock.now
             let seed = shared.progress.withLock { progress -> UInt64? in
                 if let minutes = options.minutes, now - began >= .seconds(minutes * 60) { return nil }
-                guard progress.next <= progress.last, options.goesOn || progress.failures.isEmpty else { return nil }
-                progress.next += 1
-                return progress.next - 1
+                guard progress.nextSeed <= progress.lastSeed, options.continuesAfterFailure || progress.failures.isEmpty
+                else { return nil }
+                progress.nextSeed += 1
+                return progress.nextSeed - 1
             }
             guard let seed else { return }
             let nodes = options.nodes(of: seed)
@@ -144,24 +151,27 @@ enum Runs {
                 progress.totals.add(simulation.totals)
                 if let violation = simulation.violation {
                     progress.failures.append((seed, violation))
-                    say("FAIL  seed \(seed), \(nodes) nodes: \(violation)")
-                    let shortest = options.shortest > .zero ? " --shortest \(options.shortest.components.seconds)" : ""
+                    printAndFlush("FAIL  seed \(seed), \(nodes) nodes: \(violation)")
+                    let shortest =
+                        options.minimumSimulatedTime > .zero
+                        ? " --shortest \(options.minimumSimulatedTime.components.seconds)" : ""
                     let table = "\(options.replyRun.rawValue) FILE"
                     let modes = [
                         (options.hasProducers, " --producers"), (options.collectsEvents, " --events"),
-                        (options.hasKeys, " --keys"), (options.hasStaleNodes, " --stale"),
+                        (options.usesIdempotencyKeys, " --keys"), (options.hasStaleNodes, " --stale"),
                         (options.hasLateReports, " --reports"), (options.checksRestraint, " --restraint"),
                         (options.changesMembership, " --membership"), (options.deliversDirectly, " --direct"),
                     ]
                     let kind =
                         options.refusals.isEmpty ? "--nodes \(nodes)" + modes.filter(\.0).map(\.1).joined() : table
-                    say("to reproduce:  ops/simulate \(kind) --seed \(seed)\(shortest) --trace")
+                    printAndFlush("to reproduce:  ops/simulate \(kind) --seed \(seed)\(shortest) --trace")
                 }
                 let now = ContinuousClock.now
                 guard now - progress.lastPrinted > .seconds(20) else { return }
                 progress.lastPrinted = now
-                let hours = (progress.totals.simulated.inSeconds / 360).rounded() / 10
-                say("\(progress.totals.seeds) seeds, \(progress.failures.count) failed, \(hours) hours simulated")
+                let hours = (progress.totals.simulatedTime.inSeconds / 360).rounded() / 10
+                printAndFlush(
+                    "\(progress.totals.seeds) seeds, \(progress.failures.count) failed, \(hours) hours simulated")
             }
         }
     }

@@ -8,15 +8,15 @@ func reportScaling() -> Int32 {
     for nodes in [3, 9, 27] {
         let scaling = Scaling(nodes: nodes)
         if let violation = scaling.violation {
-            say("\(nodes) nodes: \(violation)")
+            printAndFlush("\(nodes) nodes: \(violation)")
             return 1
         }
-        say(
+        printAndFlush(
             """
             \(nodes) nodes
-              per mail                        \(text(scaling.mail))
-              per mail with idempotency key   \(text(scaling.mailWithKey))
-              per node and idle second        \(text(scaling.idle))
+              per mail                        \(text(scaling.trafficPerMail))
+              per mail with idempotency key   \(text(scaling.trafficPerKeyedMail))
+              per node and idle second        \(text(scaling.idleTrafficPerSecond))
             """)
     }
     return 0

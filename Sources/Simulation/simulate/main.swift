@@ -6,7 +6,7 @@ import Simulator
 // Runs seeds until one violates an invariant, then prints the command that reproduces it.
 
 let options = Options.parse(CommandLine.arguments.dropFirst())
-if options.lists {
+if options.listsMutants {
     for mutation in MutantSearch.names { print(mutation) }
     exit(0)
 }
@@ -14,9 +14,9 @@ if options.reportsScaling {
     exit(reportScaling())
 }
 if let seed = options.seed, options.mutant == nil {
-    exit(Runs.one(seed, options))
+    exit(Runs.runSingleSeed(seed, options))
 }
 if let name = options.mutant {
     exit(await MutantSearch.run(name, options))
 }
-exit(await Runs.many(options))
+exit(await Runs.runSeedRange(options))

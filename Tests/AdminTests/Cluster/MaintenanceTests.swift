@@ -160,10 +160,10 @@ struct MaintenanceTests {
         #expect(try await version() == VersionAnswer(active: 1, newest: 2, keptBackBy: []))
         // Finalized: b has yet to change to it.
         for name in ["a", "c"] {
-            cluster[name].state.withLock { $0.status.versions = VersionGate(readable: 1...2, marked: 2) }
+            cluster[name].state.withLock { $0.status.versions = VersionGate(readable: 1...2, diskVersion: 2) }
         }
         #expect(try await version() == VersionAnswer(active: 1, newest: 2, keptBackBy: ["b (1-2)"]))
-        cluster["b"].state.withLock { $0.status.versions = VersionGate(readable: 1...2, marked: 2) }
+        cluster["b"].state.withLock { $0.status.versions = VersionGate(readable: 1...2, diskVersion: 2) }
         #expect(try await version() == VersionAnswer(active: 2, newest: 2, keptBackBy: []))
     }
 
@@ -173,7 +173,7 @@ struct MaintenanceTests {
         for name in ["a", "b", "c"] {
             cluster[name].state.withLock {
                 $0.status.versions = VersionGate(readable: 1...2, isNewCluster: true)
-                $0.facts.upFor = .seconds(seconds)
+                $0.facts.uptime = .seconds(seconds)
             }
         }
         let status: StatusAnswer = try await get("/api/v1/status", cluster.api("a")).decoded()

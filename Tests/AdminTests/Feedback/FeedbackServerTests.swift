@@ -199,7 +199,9 @@ struct FeedbackServerTests {
             }
             let large = "[\"" + String(repeating: "x", count: 1 << 20) + "\"]"
             try await server.expect(413, "plain", large, secret)
-            for _ in 0..<RefusedClients.limit { try await server.expect(404, "silent", "[]", secret) }
+            for _ in 0..<RefusalRateLimiter.maximumRefusalsPerClient {
+                try await server.expect(404, "silent", "[]", secret)
+            }
             try await server.expect(429, "silent", "[]", secret)
             try await server.expect(429, "plain", "[]")
             // Behind the same balancer somebody may have a proof.

@@ -37,7 +37,8 @@ struct AdminAPITests {
         func summary(_ change: (inout NodeStatus) -> Void) -> String {
             var status = FixedSource.healthy
             change(&status)
-            return StatusMerge(StatusAnswer(status, NodeFacts(name: "a", cluster: "mail", upFor: .zero))).answer.summary
+            return StatusMerge(StatusAnswer(status, NodeFacts(name: "a", cluster: "mail", uptime: .zero))).answer
+                .summary
         }
         func problem(_ severity: Problem.Severity) -> Problem {
             Problem(.clock, severity: severity, summary: "", effect: "", automaticAction: "", remedy: "")

@@ -135,7 +135,7 @@ struct HTTPServerTests {
     @Test("one address does not take the connections of all")
     func connectionsOfAddress() async throws {
         var options = HTTPServer.Options()
-        options.connectionsOfAddress = 2
+        options.maximumConnectionsPerAddress = 2
         let listener = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "health.listen")
         let server = try HTTPServer(listener, HealthAPI(source.features), options)
         let idle = (0..<2).map { _ in connected(port: server.port) }

@@ -10,7 +10,7 @@ struct RouteTableTests {
         let log = Mutex<[String]>([])
 
         func add(_ name: String, _ request: RoutedRequest) -> [String] {
-            log.withLock { $0.append("\(name) \(request.parameter) \(request.auditAction ?? "-")") }
+            log.withLock { $0.append("\(name) \(request.pathParameter) \(request.auditAction ?? "-")") }
             return [name]
         }
     }
@@ -33,7 +33,7 @@ struct RouteTableTests {
     enum Parameter: String, QueryParameter { case to, from }
 
     static let show = Endpoint<Query<Parameter>, [String]>.get("items/{id}", .read, "")
-    static let echo = Endpoint<Item, Item>.post("echo", .operate, audit: "echo").accepting(.name, .tags, .parts)
+    static let echo = Endpoint<Item, Item>.post("echo", .operate, audit: "echo").acceptingFields(.name, .tags, .parts)
 
     let calls = Calls()
     let table = RouteTable<Calls>([
@@ -87,7 +87,7 @@ struct RouteTableTests {
 
     @Test("the known fields come from the request type")
     func fields() async {
-        #expect(Self.echo.description.inputs == "name, tags[], parts[{name}]")
+        #expect(Self.echo.description.inputSummary == "name, tags[], parts[{name}]")
         let cases = [
             (#"{"name": "a", "by": "ann"}"#, #"{"name":"a"}"#),
             (#"{"colour": 1}"#, #"{"fieldWarnings":["colour: unknown field"#),

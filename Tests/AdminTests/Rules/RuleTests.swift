@@ -143,8 +143,8 @@ struct RuleAPITests {
             ("2026-12-01T12:30Z", "2026-12-01T12:30:00.000Z"), ("2026-12-01T12:30:05Z", "2026-12-01T12:30:05.000Z"),
             ("2026-12-01T12:30:05.250Z", "2026-12-01T12:30:05.250Z"),
         ])
-    func ends(text: String, end: String) { #expect(TimeText.end(text, from: FixedSource.time)?.rfc3339 == end) }
+    func ends(text: String, end: String) { #expect(TimeText.futureTime(text, from: FixedSource.time)?.rfc3339 == end) }
 
     @Test("ends that are over, or no time, are none", arguments: ["0s", "2026-11-24", "tomorrow", "2026-13-01", ""])
-    func noEnds(text: String) { #expect(TimeText.end(text, from: FixedSource.time) == nil) }
+    func noEnds(text: String) { #expect(TimeText.futureTime(text, from: FixedSource.time) == nil) }
 }

@@ -120,7 +120,7 @@ struct ClusterStatusTests {
     func tooFew() async throws {
         let source = FixedSource()
         source.state.withLock {
-            $0.facts.replicas = 3
+            $0.facts.replicaCount = 3
             $0.status.isReady = false
         }
         let status: StatusAnswer = try await get("/api/v1/status", AdminAPI(source.features, scope: .local)).decoded()
@@ -225,7 +225,7 @@ struct ClusterStatusTests {
             source.state.withLock { state in
                 for index in state.status.peers.indices {
                     let digest = state.status.peers[index].replica.node == "c" ? "2" : "1"
-                    state.status.peers[index].says["configuration"] = Array(digest.utf8)
+                    state.status.peers[index].gossipValues["configuration"] = Array(digest.utf8)
                 }
             }
         }
@@ -238,7 +238,7 @@ struct ClusterStatusTests {
         for source in cluster.nodes.values {
             source.state.withLock { state in
                 for index in state.status.peers.indices where state.status.peers[index].replica.node == "c" {
-                    state.status.peers[index].says["version"] = Array("0.1.0".utf8)
+                    state.status.peers[index].gossipValues["version"] = Array("0.1.0".utf8)
                 }
             }
         }

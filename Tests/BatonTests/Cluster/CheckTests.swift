@@ -63,40 +63,41 @@ struct CheckTests {
     func goals() throws {
         let (healthy, killed): (StatusAnswer, StatusAnswer) =
             (try Answers.decode(Answers.healthy), try Answers.decode(Answers.killed))
-        #expect(WaitGoal.ready.missing(killed) == nil)
-        #expect(WaitGoal.canLoseOne.missing(healthy) == nil)
-        #expect(WaitGoal.canLoseOne.missing(killed) == "c is not responding")
+        #expect(WaitGoal.ready.unmetReason(killed) == nil)
+        #expect(WaitGoal.canLoseOne.unmetReason(healthy) == nil)
+        #expect(WaitGoal.canLoseOne.unmetReason(killed) == "c is not responding")
         var copying = healthy
         copying.nodes[2].history = try Answers.decode(#"{"state": "copying", "daysLeft": 3, "copiedRows": 4000}"#)
-        #expect(WaitGoal.canLoseOne.missing(copying) == "c is copying history: 3 days to go, 4,000 entries so far")
-        #expect(WaitGoal.empty.missing(healthy) == "1,204 messages queued")
-        #expect(WaitGoal.empty.missing(killed) == "1,204 messages queued")
+        #expect(WaitGoal.canLoseOne.unmetReason(copying) == "c is copying history: 3 days to go, 4,000 entries so far")
+        #expect(WaitGoal.empty.unmetReason(healthy) == "1,204 messages queued")
+        #expect(WaitGoal.empty.unmetReason(killed) == "1,204 messages queued")
         var rest = killed
         rest.queue.messages = 0
-        #expect(WaitGoal.empty.missing(rest) == nil, "two of three have copies of all that the third had")
+        #expect(WaitGoal.empty.unmetReason(rest) == nil, "two of three have copies of all that the third had")
         let journal =
             #"{"id":"01JD8Z1KAAAAAAAAAAAAAA8V3K","epoch":13,"state":"replica","owner":"c","bytes":1,"committed":1,"#
             + #""unfinished":2,"whole":true,"copies":[]}"#
         rest.journals = [try Answers.decode(journal)]
-        #expect(WaitGoal.empty.missing(rest) == "2 messages in journals whose owner does not respond")
+        #expect(WaitGoal.empty.unmetReason(rest) == "2 messages in journals whose owner does not respond")
         rest.journals[0].owner = nil
-        #expect(WaitGoal.empty.missing(rest) == "2 messages in journals whose owner does not respond")
+        #expect(WaitGoal.empty.unmetReason(rest) == "2 messages in journals whose owner does not respond")
         rest.journals[0].owner = "a"
-        #expect(WaitGoal.empty.missing(rest) == nil, "its owner counts them itself")
+        #expect(WaitGoal.empty.unmetReason(rest) == nil, "its owner counts them itself")
         rest.silent = ["b", "c"]
-        #expect(WaitGoal.empty.missing(rest) == "b and c did not respond")
+        #expect(WaitGoal.empty.unmetReason(rest) == "b and c did not respond")
         var replaced = healthy
         replaced.journals = rest.journals
         replaced.journals[0].unfinished = 0
         replaced.journals[0].copies = try [true, false, false].map {
             try Answers.decode(#"{"node": "a", "disk": "", "alive": true, "lost": \#($0)}"#)
         }
-        #expect(WaitGoal.canLoseOne.missing(replaced) == "a lost copy of 1 journal is not replaced yet")
+        #expect(WaitGoal.canLoseOne.unmetReason(replaced) == "a lost copy of 1 journal is not replaced yet")
         var empty = healthy
         empty.queue.messages = 0
-        #expect(WaitGoal.empty.missing(empty) == nil)
+        #expect(WaitGoal.empty.unmetReason(empty) == nil)
         empty.copies.mayFail = 0
-        #expect(WaitGoal.canLoseOne.missing(empty) == "every message is on at least 3 of 3 disks, and 0 nodes may fail")
+        #expect(
+            WaitGoal.canLoseOne.unmetReason(empty) == "every message is on at least 3 of 3 disks, and 0 nodes may fail")
     }
 
     @Test("the doctor's lines are in columns, and long ones are folded")
@@ -167,14 +168,16 @@ struct ClusterTextTests {
             "journals":3,"messages":61,"clients":12}
             """)
         #expect(
-            DrainText.check(check) == """
+            DrainText.safetyReport(check) == """
                 safe: b can be drained, 2 nodes would remain, 2 needed
                 current work: b is serving · owns 3 journals, 61 messages · 12 clients
 
                 """)
         check.safe = false
         check.reasons = ["1 of 3 nodes would be left, 2 are needed"]
-        #expect(DrainText.check(check).hasPrefix("not safe to drain b\n  1 of 3 nodes would be left, 2 are needed\n"))
+        #expect(
+            DrainText.safetyReport(check).hasPrefix("not safe to drain b\n  1 of 3 nodes would be left, 2 are needed\n")
+        )
     }
 
     @Test("events are lines with the time, the node and what happened")

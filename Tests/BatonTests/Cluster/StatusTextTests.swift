@@ -9,7 +9,7 @@ import Testing
 struct StatusTextTests {
     @Test("a cluster of one: the verdict with the time at the right edge, tables, and no advice")
     func alone() throws {
-        let text = StatusText(try Answers.decode(Answers.alone), colour: false).text
+        let text = StatusText(try Answers.decode(Answers.alone), usesColour: false).text
         #expect(
             text == """
                 healthy: accepting and delivering                                                   12:04:31Z from a
@@ -33,7 +33,7 @@ struct StatusTextTests {
 
     @Test("three nodes, all well")
     func healthy() throws {
-        let text = StatusText(try Answers.decode(Answers.healthy), colour: false).text
+        let text = StatusText(try Answers.decode(Answers.healthy), usesColour: false).text
         #expect(
             text.hasPrefix(
                 """
@@ -52,7 +52,7 @@ struct StatusTextTests {
 
     @Test("a node was killed: down since when, who took over what, and what to do; calm upstreams are one line")
     func killed() throws {
-        let text = StatusText(try Answers.decode(Answers.killed), colour: false).text
+        let text = StatusText(try Answers.decode(Answers.killed), usesColour: false).text
         for part in [
             "degraded: accepting and delivering · every message on 2 disks · 0 nodes may fail    12:04:31Z from a\n",
             "c     DOWN 8s  0.1.0    -          -      -  0 journals  41 MiB    -         -          -\n",
@@ -81,7 +81,7 @@ struct StatusTextTests {
         var status: StatusAnswer = try Answers.decode(Answers.healthy)
         status.upstreams[0].state = .partial
         status.upstreams[0].downAt = ["b", "c"]
-        #expect(StatusText(status, colour: false).text.contains("\nses       down at b c  "))
+        #expect(StatusText(status, usesColour: false).text.contains("\nses       down at b c  "))
     }
 
     @Test("a problem has its three lines, and nothing is wider than 100 columns")
@@ -95,7 +95,7 @@ struct StatusTextTests {
         status.queue.oldest?.lastReply = long
         status.queue.waitingForUpstream = 1_000_000
         status.queue.uncertain = 1_000_000
-        let lines = StatusText(status, colour: false).text.split(separator: "\n")
+        let lines = StatusText(status, usesColour: false).text.split(separator: "\n")
         #expect(lines.allSatisfy { $0.count <= 100 })
         #expect(lines.contains("PROBLEMS  1"))
         #expect(lines.contains { $0.hasPrefix(" upstream-down  the upstream said") })
@@ -107,9 +107,12 @@ struct StatusTextTests {
         var status: StatusAnswer = try Answers.decode(Answers.alone)
         status.queue.messages = 0
         status.queue.oldest = nil
-        #expect(StatusText(status, colour: false).text.contains("\nQUEUE  empty\n"))
-        #expect(!Output.rendered(StatusText(status, colour: false).text, colour: true).contains("\u{1b}"))
-        #expect(Output.rendered(StatusText(status, colour: true).text, colour: true).hasPrefix("\u{1b}[32mhealthy"))
+        #expect(StatusText(status, usesColour: false).text.contains("\nQUEUE  empty\n"))
+        #expect(
+            !Output.renderedForTerminal(StatusText(status, usesColour: false).text, colour: true).contains("\u{1b}"))
+        #expect(
+            Output.renderedForTerminal(StatusText(status, usesColour: true).text, colour: true).hasPrefix(
+                "\u{1b}[32mhealthy"))
     }
 
     @Test("what a peer sent cannot move the cursor")
@@ -118,9 +121,11 @@ struct StatusTextTests {
     @Test(
         "numbers for people",
         arguments: [
-            (grouped(0), "0"), (grouped(999), "999"), (grouped(1_000_000), "1,000,000"), (grouped(-1234), "-1,234"),
+            (groupedDigits(0), "0"), (groupedDigits(999), "999"), (groupedDigits(1_000_000), "1,000,000"),
+            (groupedDigits(-1234), "-1,234"),
             (percentage(nil), "-"), (percentage(0), "0.0 %"), (percentage(0.0019), "0.2 %"), (percentage(0.7), "70 %"),
-            (rate(0), "0"), (rate(0.24), "0.2"), (rate(444.4), "444"), (counted(1, "try", "tries"), "1 try"),
+            (formatRate(0), "0"), (formatRate(0.24), "0.2"), (formatRate(444.4), "444"),
+            (countWithNoun(1, "try", "tries"), "1 try"),
         ])
     func numbers(_ given: String, _ expected: String) { #expect(given == expected) }
 }

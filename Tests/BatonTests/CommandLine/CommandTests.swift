@@ -10,7 +10,7 @@ struct CommandTests {
     @Test("options come before, between and after arguments, with = or without")
     func arguments() throws {
         let given = try Arguments(["x", "--limit=5", "--json", "y", "--", "--z"], options)
-        #expect(given.plain == ["x", "y", "--z"])
+        #expect(given.positionals == ["x", "y", "--z"])
         #expect(try given.integer("limit", in: 1...10) == 5)
         #expect(given.has("json"))
         #expect(try Arguments(["--limit", "7"], options).text("limit") == "7")

@@ -11,7 +11,7 @@ extension EventTable.Meaning {
         case .complained: ["complained", "sender", "opted out", "", "sender"]
         case .unsubscribed: ["unsubscribed", "", "unsubscribed", "", ""]
         case .deferred(let cause): ["deferred", cause.cells[0], "", "", cause.cells[3]]
-        case .bounced(let cause): [cause.isRemembered ? "remembered" : "bounced"] + cause.cells
+        case .bounced(let cause): [cause.isProviderSuppression ? "remembered" : "bounced"] + cause.cells
         case .recorded(let kind): [kind.rawValue, "unknown", "", "", ""]
         case .ignored: ["ignored", "", "", "", ""]
         }

@@ -11,18 +11,18 @@ struct HelpTests {
 
     @Test("on a terminal it fits 24 lines of 80 columns, with the next prompt")
     func screen() {
-        let lines = Help.screen.split(separator: "\n", omittingEmptySubsequences: false)
+        let lines = Help.terminalOverview.split(separator: "\n", omittingEmptySubsequences: false)
         #expect(lines.count <= 24)
         for line in lines { #expect(line.count <= 80, "\(line)") }
     }
 
     @Test("every command is reachable from the screen, by its group")
     func reachable() {
-        let groups = Help.screen.split { !$0.isLetter }.compactMap { Help.list(ofGroup: String($0)) }.joined()
+        let groups = Help.terminalOverview.split { !$0.isLetter }.compactMap { Help.list(ofGroup: String($0)) }.joined()
         for command in Baton.commands { #expect(groups.contains("  baton \(command.name) "), "\(command.name)") }
     }
 
-    @Test("it begins with a dozen commands", arguments: [Help.screen, Help.overview])
+    @Test("it begins with a dozen commands", arguments: [Help.terminalOverview, Help.overview])
     func everydayCommands(_ help: String) {
         #expect(help.split(separator: "\n\n")[1].split(separator: "\n").count == 12)
     }
@@ -51,7 +51,7 @@ struct HelpTests {
     @Test("descriptions are plain text, with tables as lists and without sample output")
     func descriptions() throws {
         for command in Baton.commands {
-            if case .words = command.action { continue }
+            if case .unparsed = command.action { continue }
             let text = Help.text(of: command)
             for markup in ["`", "](", "**", "| ---", "<!--"] { #expect(!text.contains(markup), "\(command.name)") }
         }

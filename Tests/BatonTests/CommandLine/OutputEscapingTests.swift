@@ -18,7 +18,7 @@ import Testing
 
     @Test func csvFieldsAreReadBackAndStartNoFormula() throws {
         for text in samples {
-            let table = try SeparatedTable(Array("x,\(CSV.field(text)),\(singleLineField(text)),y\n".utf8)) { _ in false
+            let table = try DelimitedTable(Array("x,\(CSV.field(text)),\(singleLineField(text)),y\n".utf8)) { _ in false
             }
             try #require(table.rows.map(\.fields.count) == [4])
             #expect(table.rows[0].fields[1] == text)
@@ -38,7 +38,7 @@ import Testing
     }
 
     @Test func onlyOwnColoursReachTheTerminal() {
-        let text = Output.tinted("\u{301}\u{1b}[31m\u{600}", .good, colour: true)
-        #expect(Output.rendered(text, colour: true) == "\u{1b}[32m\u{301}\\u001b[31m\u{600}\u{1b}[0m")
+        let text = Output.coloured("\u{301}\u{1b}[31m\u{600}", .good, colour: true)
+        #expect(Output.renderedForTerminal(text, colour: true) == "\u{1b}[32m\u{301}\\u001b[31m\u{600}\u{1b}[0m")
     }
 }

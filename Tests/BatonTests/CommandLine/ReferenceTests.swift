@@ -40,7 +40,7 @@ struct ReferenceTests {
             if isCommand { #expect(commands(in: route.summary).compactMap(complaint) == []) }
             let path = route.path.replacing(/\{(\w+)\}/) { $0.output.1.uppercased() }
             let hasDryRun = route.dryRun != nil && route.dryRun != .rejected
-            let inputs = [route.inputs, hasDryRun ? "dryRun" : ""].filter { !$0.isEmpty }.joined(separator: ", ")
+            let inputs = [route.inputSummary, hasDryRun ? "dryRun" : ""].filter { !$0.isEmpty }.joined(separator: ", ")
             return [
                 "\(route.method) `\(path)`", "\(role)", inputs.isEmpty ? "" : "`\(inputs)`",
                 isCommand ? "`\(route.summary.dropFirst(6))`" : route.summary,
@@ -60,7 +60,7 @@ struct ReferenceTests {
         var text = try repositoryFile(path)
         for section in Setting.topLevel.filter({ !$0.members.isEmpty }) + [.variables] {
             let rows = (section.members.isEmpty ? [section] : section.members).flattened.map { path, setting in
-                ["`\(path)`", setting.documentedDefault, setting.values, setting.meaning]
+                ["`\(path)`", setting.documentedDefault, setting.validValues, setting.documentation]
             }
             let marker = "<!-- ops/reference generates this table from Setting.\(section.key). -->\n\n"
             let start = try #require(text.range(of: marker)).upperBound
@@ -70,7 +70,7 @@ struct ReferenceTests {
         let start = try #require(text.range(of: "(`restart-needed`):\n\n- ")).upperBound
         let end = try #require(text[start...].range(of: ".\n")).lowerBound
         let keys = Setting.all.filter(\.setting.needsRestart).map { "`\($0.path)`" }
-        text.replaceSubrange(start..<end, with: listed(keys))
+        text.replaceSubrange(start..<end, with: formatList(keys))
         try compare(path, with: text)
     }
 
@@ -137,9 +137,10 @@ private enum CommandsPage {
 
     private static var connection: String {
         let offline = Baton.commands.filter { !$0.connects }.map { "`\($0.name)`" }
-        let note = "These commands do not have the options above unless their section lists them: \(listed(offline))."
+        let note =
+            "These commands do not have the options above unless their section lists them: \(formatList(offline))."
         return table(["option", "meaning"], AdminClient.options.map { ["`\($0.usage)`", escaped($0.help)] }) + "\n\n"
-            + folded(note, 132).joined(separator: "\n")
+            + wordWrapped(note, 132).joined(separator: "\n")
     }
 
     private static func synopsis(_ commands: [CommandSpec]) -> String {

@@ -129,7 +129,7 @@ struct ImportFileTests {
                 case .text(let option): option
                 }
             }
-            #expect(try ImportFile(bytes, of: .contacts, options).rowCount == 2, "\(options.line)")
+            #expect(try ImportFile(bytes, of: .contacts, options).rowCount == 2, "\(options.commandLineText)")
         }
     }
 }

@@ -31,9 +31,9 @@ struct SinkContentTests {
             let (content, taken, isComplete) = read(wire, splitAt: cut)
             #expect(isComplete)
             #expect(taken == length + 3)
-            #expect(content.kept == Array(SinkContentTests.message.utf8))
+            #expect(content.savedContent == Array(SinkContentTests.message.utf8))
             #expect(content.checksum == expected)
-            #expect(content.number == Array("r-17".utf8))
+            #expect(content.messageNumber == Array("r-17".utf8))
             #expect(content.sentAt == 5000)
         }
     }
@@ -49,12 +49,12 @@ struct SinkContentTests {
     @Test("an empty message is only the dot")
     func empty() {
         let (content, taken, isComplete) = read(Array(".\r\n".utf8), splitAt: 0)
-        #expect(isComplete && taken == 3 && content.kept.isEmpty)
+        #expect(isComplete && taken == 3 && content.savedContent.isEmpty)
     }
 
     @Test("what baton send makes is what baton sink digests")
     func sameDigest() {
-        let mail = TestMail(seed: 7, from: "a%n@example.com", to: ["b@example.net"], size: 4096, run: "run")
+        let mail = TestMail(seed: 7, from: "a%n@example.com", to: ["b@example.net"], size: 4096, runName: "run")
         for number in 1...20 {
             var wire = Array("Received: by a relay\r\n\tat noon\r\n".utf8)
             let (digest, size) = mail.append(number, stamp: 1_000_000, to: &wire)
@@ -62,7 +62,7 @@ struct SinkContentTests {
             #expect(isComplete)
             #expect(content.checksum.value == digest)
             #expect(content.size == size)
-            #expect(content.number == Array("run-\(number)".utf8))
+            #expect(content.messageNumber == Array("run-\(number)".utf8))
         }
     }
 }

@@ -50,7 +50,7 @@ struct QueueTextTests {
             "{\"verb\":\"hold\",\"dryRun\":true,\"matched\":1204,\"samples\":[\(message)],\"outcomes\":{},"
                 + "\"messages\":[],\"remaining\":0,\"silent\":[]}")
         #expect(
-            QueueText.selection(answer) == """
+            QueueText.bulkActionPreview(answer) == """
                 hold: 1,204 messages, such as
                   01JD9Q4X7M2TAAAAAAAAAAAAAA  1m 15s old, waiting, <> to ann@gmail.com +1
 

@@ -67,8 +67,8 @@ struct SuppressionTests {
                 and 2 more: raise --limit, add a filter, or run baton suppressions export
 
                 """)
-        #expect(SuppressionText.words(5, 0, 0, 1) == "5 added · 1 skipped")
-        #expect(SuppressionText.words(0, 0, 0, 0) == "nothing to do")
+        #expect(SuppressionText.changeSummary(5, 0, 0, 1) == "5 added · 1 skipped")
+        #expect(SuppressionText.changeSummary(0, 0, 0, 0) == "nothing to do")
     }
 
     @Test("rules as a table")

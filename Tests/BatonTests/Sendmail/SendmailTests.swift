@@ -11,7 +11,7 @@ struct SendmailTests {
     func options() throws {
         var wanted = try SendmailOptions([])
         wanted.sender = "ann@example.com"
-        wanted.readsHeader = true
+        wanted.readsRecipientsFromHeader = true
         wanted.ignoresDots = true
         for words in [
             ["-ti", "-fann@example.com"], ["-tif", "<ann@example.com>"], ["-t", "-oi", "-r", "ann@example.com"],
@@ -74,10 +74,10 @@ struct SendmailTests {
 
     @Test("a letter comes out of its file as it went in")
     func letter() throws {
-        var letter = SendmailLetter(
+        var letter = SendmailSubmission(
             sender: "", recipients: ["ä@example.com", "\"a\nb\"@x"], content: [0, 10, 13, 255])
         letter.notify = 0
-        #expect(SendmailLetter(file: try letter.envelopeLine() + [0x0a] + letter.content) == letter)
-        #expect(SendmailLetter(file: Array("rubbish\n".utf8)) == nil)
+        #expect(SendmailSubmission(file: try letter.envelopeLine() + [0x0a] + letter.content) == letter)
+        #expect(SendmailSubmission(file: Array("rubbish\n".utf8)) == nil)
     }
 }

@@ -21,7 +21,7 @@ struct ClassifyTests {
         #expect(
             full == [
                 ReplyTable.Row(
-                    line: 2, code: 421, enhanced: "4.7.0", text: "slow", provider: "google", stage: "connect")
+                    line: 2, code: 421, enhancedCode: "4.7.0", text: "slow", provider: "google", stage: "connect")
             ])
         #expect(try table("code\ttext\n").isEmpty)
     }
@@ -38,7 +38,7 @@ struct ClassifyTests {
     func errors(text: String, message: String) {
         let error = #expect(throws: CommandFailure.self) { try table(text) }
         #expect(error?.text == message)
-        #expect(error?.code == 2)
+        #expect(error?.exitStatus == 2)
     }
 
     @Test("a file that is not there exits 2")

@@ -14,7 +14,7 @@ private func rate(_ text: String) throws -> Rate { try #require(Rate(text: text)
 @Suite("What clients use, over the whole cluster", .timeLimited)
 struct ClientUsageTests {
     private let ann = ClientUsage.Client.address("192.0.2.1")
-    private let bob = ClientUsage.Client.reported("bob.example")
+    private let bob = ClientUsage.Client.reportRecipient("bob.example")
 
     @Test("a limit is what a client may have in a period, however it spreads it")
     func sliding() throws {
@@ -50,7 +50,7 @@ struct ClientUsageTests {
         #expect(usage.open(by: bob, limit: 2) == true)
         usage.close(by: ann)
         #expect(usage.open(by: ann, limit: 2) == true)
-        #expect(usage.open(by: ann) == 2)
+        #expect(usage.connectionCount(by: ann) == 2)
     }
 
     @Test("three nodes hold one limit together, but for what was not worth telling")
@@ -58,7 +58,7 @@ struct ClientUsageTests {
         let names = ["a", "b", "c"]
         let limit = try rate("120/m")
         var usages = names.map { _ in ClientUsage() }
-        for node in usages.indices { usages[node].nodes(alive: names) }
+        for node in usages.indices { usages[node].updateNodes(alive: names) }
         var taken = 0
         var opened = 0
         for round in 0..<200 {
@@ -75,20 +75,20 @@ struct ClientUsageTests {
         #expect((120...123).contains(taken))
         #expect((30...33).contains(opened))
         // A node that died has no connections.
-        usages[0].nodes(alive: ["a"])
-        #expect(usages[0].open(by: bob) < opened)
+        usages[0].updateNodes(alive: ["a"])
+        #expect(usages[0].connectionCount(by: bob) < opened)
     }
 
     @Test("few of many clients are told: those nearest to their limits")
     func bounded() throws {
         let limit = try rate("1000/h")
         var usage = ClientUsage()
-        usage.nodes(alive: ["a", "b"])
+        usage.updateNodes(alive: ["a", "b"])
         for number in 1...900 {
             usage.add(.errors, number, of: .address("10.0.0.\(number)"), within: [limit], at: at(0))
         }
         var other = ClientUsage()
-        other.nodes(alive: ["a", "b"])
+        other.updateNodes(alive: ["a", "b"])
         other.absorb(from: "a", usage.publish(at: at(0)) ?? [])
         #expect(other.used(.errors, of: .address("10.0.0.900"), per: limit.period, at: at(0)) == 900)
         #expect(other.used(.errors, of: .address("10.0.0.600"), per: limit.period, at: at(0)) == 0)
@@ -98,10 +98,10 @@ struct ClientUsageTests {
     func flood() throws {
         let limit = try rate("10/m")
         var usage = ClientUsage()
-        for number in 0..<ClientUsage.maximumCounts + 10 {
+        for number in 0..<ClientUsage.maximumCounters + 10 {
             usage.add(.errors, of: .address("\(number)"), within: [limit], at: at(0))
         }
-        let beyond = ClientUsage.Client.address("\(ClientUsage.maximumCounts + 5)")
+        let beyond = ClientUsage.Client.address("\(ClientUsage.maximumCounters + 5)")
         #expect(usage.used(.errors, of: beyond, per: limit.period, at: at(0)) == 0)
         usage.add(.errors, of: beyond, within: [limit], at: at(3))
         #expect(usage.used(.errors, of: beyond, per: limit.period, at: at(3)) == 1)
@@ -110,8 +110,8 @@ struct ClientUsageTests {
     @Test("rubbish from a peer is passed over", arguments: [[], [9], [1, 0, 200], [1, 7, 1, 65, 1, 1, 1, 1, 1]])
     func rubbish(_ value: [UInt8]) {
         var usage = ClientUsage()
-        usage.nodes(alive: ["a", "b"])
+        usage.updateNodes(alive: ["a", "b"])
         usage.absorb(from: "b", value)
-        #expect(usage.open(by: ann) == 0)
+        #expect(usage.connectionCount(by: ann) == 0)
     }
 }

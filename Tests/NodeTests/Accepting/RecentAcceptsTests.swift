@@ -12,11 +12,12 @@ struct RecentAcceptsTests {
         let (key, now) = (Fingerprint(.key, high: 1, low: 2), Instant(nanoseconds: 0))
         let (id, journal) = (MessageID(ULID(high: 3, low: 4)), JournalID(ULID(high: 5, low: 6)))
         var accepts = RecentAccepts()
-        accepts.count(.init(fingerprint: key, id: id, journal: journal, end: 1000, at: now))
+        accepts.addDeduplicationEntry(.init(fingerprint: key, id: id, journal: journal, endOffset: 1000, at: now))
         if isCommitted {
-            accepts.count(.init(fingerprint: key, id: id, journal: journal, end: 0, at: now, isKnownCommitted: true))
+            accepts.addDeduplicationEntry(
+                .init(fingerprint: key, id: id, journal: journal, endOffset: 0, at: now, isKnownCommitted: true))
         }
-        accepts.cut(journal, to: 0)
-        #expect(accepts.first(key, at: now)?.id == (isCommitted ? id : nil))
+        accepts.truncate(journal, to: 0)
+        #expect(accepts.originalAccept(key, at: now)?.id == (isCommitted ? id : nil))
     }
 }

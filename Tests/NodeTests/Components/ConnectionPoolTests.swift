@@ -16,7 +16,7 @@ struct ConnectionPoolTests: ComponentTests {
         }
         pool.remove(ids[2], wasReady: true)
         #expect(pool.takeIdle() == ids[1])
-        #expect(pool.busy == 1)
+        #expect(pool.busyCount == 1)
         pool.addPipelinable(ids[1])
         pool.remove(ids[1], wasReady: true)
         #expect(pool.takePipelinable() == nil)
@@ -27,6 +27,6 @@ struct ConnectionPoolTests: ComponentTests {
         var pool = ConnectionPool()
         pool.beginConnecting()
         pool.remove(ConnectionID(1), wasReady: false)
-        #expect([pool.open, pool.connecting] == [0, 0])
+        #expect([pool.openCount, pool.connectingCount] == [0, 0])
     }
 }

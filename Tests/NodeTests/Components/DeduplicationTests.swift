@@ -12,7 +12,7 @@ struct DeduplicationTests: ComponentTests {
     func lookup() {
         let key = Fingerprint(.key, high: 1, low: 2)
         let submission = Submission(
-            id: messageID, envelope: Envelope(reversePath: nil), prefix: [], content: .inline([]), size: 0,
+            id: messageID, envelope: Envelope(reversePath: nil), addedHeaders: [], content: .inline([]), size: 0,
             hasEightBit: false)
         var lookups = KeyLookups(me: disk("a"))
         lookups.enable()

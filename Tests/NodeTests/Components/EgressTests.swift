@@ -31,7 +31,7 @@ struct EgressTests: ComponentTests {
     @Test("a nomination that gossip repeats causes only one retry")
     func nomination() {
         var transfers = Transfers()
-        let offer = EgressReport.Nomination(journal: journal, epoch: 2, successor: "a", retry: [])
+        let offer = EgressReport.Nomination(journal: journal, epoch: 2, successor: "a", upstreamsToRetry: [])
         #expect(transfers.add(offer: offer) == true)
         transfers.complete(offer)
         #expect(transfers.add(offer: offer) == false)

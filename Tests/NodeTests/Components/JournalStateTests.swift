@@ -18,7 +18,7 @@ struct JournalStateTests: ComponentTests {
         let last = journals.append(.answered(upTo: 2), to: journal, then: .nothing)
         journals.commitTogether(from: first, in: journal)
         for (offset, expected) in [(first, 0), (last, 2)] {
-            journals.committed(journal, upTo: offset)
+            journals.recordCommit(journal, upTo: offset)
             var actions = 0
             while journals.popCommitted(of: journal) != nil { actions += 1 }
             #expect(actions == expected)
@@ -51,7 +51,7 @@ struct JournalStateTests: ComponentTests {
         damage.add(journal)
         journals[journal]?.recordMove(to: .init(journal: target, end: 200))
         for (offset, stays) in [(UInt64(199), true), (200, false)] {
-            journals.committed(target, upTo: offset)
+            journals.recordCommit(target, upTo: offset)
             damage.setAsideIfMoved(journal, &journals, makeCluster(), &turn)
             #expect(journals.contains(journal) == stays)
         }
@@ -72,7 +72,7 @@ struct JournalStateTests: ComponentTests {
         let cluster = makeCluster()
         let placement = Placement(
             configuration, otherNodes: [], gossip: cluster.gossip, records: ClusterRecords(me: disk("a")),
-            members: Members(), stalledSince: [:], balancesZones: true, began: start, at: time(0))
+            members: Members(), stalledSince: [:], balancesZones: true, nodeStartedAt: start, at: time(0))
         var healer = Healer()
         let pass = healer.beginPass(placement, maySingleGrow: true, JournalTable(), cluster)
         healer.end(pass, hasManyJournals: hasManyJournals, at: start)
@@ -83,7 +83,7 @@ struct JournalStateTests: ComponentTests {
     @Test("a drain hands over a limited number of messages between ticks")
     func drainBudget() {
         var draining = Draining()
-        draining.countReleased(QueueReview.perTurn - 1)
+        draining.countReleased(QueueReview.slotsPerTurn - 1)
         #expect(!draining.isPaused)
         draining.countReleased(1)
         #expect(draining.isPaused)

@@ -16,10 +16,12 @@ struct JournalUpkeepTests: ComponentTests {
         let others = [disk("b"), disk("c")]
         let placement = Placement(
             configuration, otherNodes: others, gossip: Gossip(me: me, incarnation: 1, at: start),
-            records: ClusterRecords(me: me), members: Members(), stalledSince: [:], balancesZones: true, began: start,
+            records: ClusterRecords(me: me), members: Members(), stalledSince: [:], balancesZones: true,
+            nodeStartedAt: start,
             at: time(uptime))
         #expect(
-            placement.lack(of: [me] + others, successor: nil, maySingleGrow: true)?.lost == (isLost ? others[0] : nil))
+            placement.vacancy(of: [me] + others, successor: nil, maySingleGrow: true)?.lost
+                == (isLost ? others[0] : nil))
     }
 
     @Test("a pause follows a long compaction, unless space is short", arguments: [true, false])

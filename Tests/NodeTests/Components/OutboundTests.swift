@@ -33,13 +33,13 @@ struct OutboundTests: ComponentTests {
         var outbound = Outbound(configuration.upstreams)
         let id = outbound.open(0, queue, &router, &turn)
         outbound.markReady(id, Capabilities(), remote: "", ConnectionFacts(), turn.now)
-        outbound.putBack(id)
+        outbound.returnToPool(id)
         let next = outbound.nextDeadline(router, turn.now)
         let deadline = try #require(next)
         for (instant, expected) in [(deadline + .milliseconds(-1), 1), (deadline, 0)] {
             turn.advance(to: Now(instant: instant, wall: time(0).wall))
             outbound.closeIdle(0, &queue, &router, &turn)
-            let open = outbound.lanes[0].pool.open
+            let open = outbound.lanes[0].pool.openCount
             #expect(open == expected)
         }
     }
@@ -54,9 +54,9 @@ struct OutboundTests: ComponentTests {
         let jobs = waits.createJobs(of: [0, 1], key, begun: time(0).wall, &queue, &router, MailRules(), time(0))
         let job = try #require(jobs.first)
         outbound.enqueue(job, 0, &queue, &router, time(0))
-        let before = [outbound.lanes[0].readyCount, Int(queue[key].jobs), Int(queue[key].recipients[1].tries)]
+        let before = [outbound.lanes[0].readyCount, Int(queue[key].jobCount), Int(queue[key].recipients[1].tries)]
         let isWithdrawn = outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, time(1))
-        let after = [outbound.lanes[0].readyCount, Int(queue[key].jobs), Int(queue[key].recipients[1].tries)]
+        let after = [outbound.lanes[0].readyCount, Int(queue[key].jobCount), Int(queue[key].recipients[1].tries)]
         #expect(isWithdrawn && before == [1, 1, 1] && after == [0, 0, 0])
     }
 }

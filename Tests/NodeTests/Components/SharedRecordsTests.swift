@@ -11,7 +11,7 @@ import Testing
 struct SharedRecordsTests: ComponentTests {
     @Test("a version is written only after the disk is marked, which is asked for once")
     func adoption() {
-        var versions = ClusterVersion(VersionGate(marked: 3))
+        var versions = ClusterVersion(VersionGate(diskVersion: 3))
         var turn = Turn(at: time(0))
         func advance() { versions.advance(makeCluster(), ClusterRecords(me: disk("a")), configuration, &turn) }
         advance()
@@ -35,7 +35,7 @@ struct SharedRecordsTests: ComponentTests {
         exchange.confirmWrites(records, known: [], alive: [], &turn)
         #expect(exchange.hasWaitingWrites)
         let writing = records.fileToStore()
-        records.stored(through: try #require(writing).mark)
+        records.markStored(through: try #require(writing).mark)
         exchange.confirmWrites(records, known: [], alive: [], &turn)
         #expect(!exchange.hasWaitingWrites && turn.effects.count == 1)
     }
@@ -43,9 +43,9 @@ struct SharedRecordsTests: ComponentTests {
     @Test("gossip is news once, until it is read again")
     func news() {
         var cluster = makeCluster()
-        cluster.describe("zone", [1])
+        cluster.publishGossip("zone", [1])
         var sharing = RoutingExchange(at: start)
-        func keys() -> [String] { sharing.takeNews(of: disk("a"), cluster.gossip).map(\.key) }
+        func keys() -> [String] { sharing.takeUnreadGossip(of: disk("a"), cluster.gossip).map(\.key) }
         #expect(keys() == ["zone"])
         #expect(keys() == [])
         sharing.rereadGossip()
@@ -56,7 +56,7 @@ struct SharedRecordsTests: ComponentTests {
         "members that only a peer has met count against the majority", arguments: [("a b c", true), ("a b c d", false)])
     func majority(members names: String, hasMajority: Bool) {
         var members = Members()
-        members.count(alive: ["a", "b"], announced: [Array("a b".utf8), Array(names.utf8)])
+        members.updateMajority(alive: ["a", "b"], announced: [Array("a b".utf8), Array(names.utf8)])
         #expect(members.hasMajority == hasMajority)
     }
 }

@@ -88,10 +88,11 @@ struct EnvelopeOptionsTests {
     @Test(
         "RET decides what comes back, but for what is too long or was to be protected (RFC 3461 §6.2, RFC 8689 §5)",
         arguments: [
-            (EnvelopeOptions.Returned?.none, 10, false, false), (.header, 10, false, false), (.whole, 10, false, true),
+            (EnvelopeOptions.ReturnedContent?.none, 10, false, false), (.header, 10, false, false),
+            (.whole, 10, false, true),
             (.whole, 300_000, false, false), (.whole, 10, true, false),
         ])
-    func returned(returned: EnvelopeOptions.Returned?, size: Int, isProtected: Bool, isWhole: Bool) throws {
+    func returned(returned: EnvelopeOptions.ReturnedContent?, size: Int, isProtected: Bool, isWhole: Bool) throws {
         let probe = NodeProbe("up").started()
         let content = "Subject: x\r\n\r\n" + String(repeating: "secret 8\r\n", count: size / 10)
         let (id, _) = probe.submit(content: content) {
@@ -203,7 +204,7 @@ struct EnvelopeOptionsTests {
         var turns: [Int: Int] = [:]
         for _ in 0..<900 { turns[queue.popFirst() ?? 99, default: 0] += 1 }
         #expect(turns[9] == 810 && turns.count == 4 && turns.values.allSatisfy { $0 >= 30 })
-        #expect(queue.drain().count == 3100 && queue.isEmpty && queue.highest == 0)
+        #expect(queue.drain().count == 3100 && queue.isEmpty && queue.highestPriority == 0)
     }
 
     // MARK: FUTURERELEASE

@@ -50,7 +50,7 @@ struct IncidentTests: TwoTiers {
         #expect(try send(probe, to: "bob@other.example", main: failure) == ["spare"])
         #expect(try send(probe, from: "news@a.example", to: "bob@other.example", main: .delivered) == ["main"])
         let problem = try #require(probe.status.problems.first)
-        #expect(problem.name == "upstream-failing" && problem.says == "451 4.3.0 Temporary service failure")
+        #expect(problem.name == "upstream-failing" && problem.remoteReply == "451 4.3.0 Temporary service failure")
         #expect(
             problem.effect == "the mail went to spare" && problem.automaticAction.contains("mail from shop@a.example"))
         #expect(probe.status.upstreams[0].failovers == ["spare": 5] && probe.status.destinationsDeferred == 0)

@@ -119,11 +119,13 @@ struct ProviderOutageTests {
         var known = KnownRecipients()
         let start = NodeProbe.start.wall
         for number in 0..<KnownRecipients.capacity {
-            known.recall(withUnsafeBytes(of: number) { Array($0) }, at: start)
+            known.restoreDelivery(withUnsafeBytes(of: number) { Array($0) }, at: start)
         }
-        for number in 0..<200 { known.accepted(address(number), at: start + .days(1)) }
-        #expect((0..<100).allSatisfy { known.rejected(address($0), submitted: nil, at: start + .days(36)) != nil })
-        #expect((100..<200).allSatisfy { known.rejected(address($0), submitted: nil, at: start + .days(37)) == nil })
+        for number in 0..<200 { known.recordDelivery(address(number), at: start + .days(1)) }
+        #expect(
+            (0..<100).allSatisfy { known.recordRejection(address($0), submitted: nil, at: start + .days(36)) != nil })
+        #expect(
+            (100..<200).allSatisfy { known.recordRejection(address($0), submitted: nil, at: start + .days(37)) == nil })
     }
 
     @Test("providers and rejections beyond the bounds are ignored until others expire")
@@ -131,7 +133,7 @@ struct ProviderOutageTests {
         var surges = RejectionSurges()
         let now = NodeProbe.start
         for number in 0...UInt64(RejectionSurges.maximumProviders) {
-            surges.rejected(at: .domain(number), named: "d\(number)", Self.unknown, now.wall)
+            surges.recordRejection(at: .domain(number), named: "d\(number)", Self.unknown, now.wall)
         }
         #expect(surges.providers.count == RejectionSurges.maximumProviders)
         for _ in 0...RejectionSurges.maximumRejected {

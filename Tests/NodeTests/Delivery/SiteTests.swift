@@ -46,7 +46,7 @@ struct SiteTests {
     @Test(
         "a connection carries another domain's mail only if it has met that domain's TLS requirement",
         arguments: [
-            ("plain", HostProof.nothing, "plain", true), ("plain", .nothing, "sts", false),
+            ("plain", HostTLSVerification.nothing, "plain", true), ("plain", .nothing, "sts", false),
             ("plain", .nothing, "signed", false),
             ("sts", .authority, "plain", true), ("sts", .authority, "sts", true),
             ("sts", .authority, "other host", false),
@@ -57,13 +57,13 @@ struct SiteTests {
             ("optional", .nothing, "sts", false), ("optional", .nothing, "signed", false),
             ("plain", .nothing, "optional", true),
         ])
-    func reuse(first: String, proof: HostProof, second: String, isReused: Bool) throws {
+    func reuse(first: String, proof: HostTLSVerification, second: String, isReused: Bool) throws {
         let probe = probe()
         func submit(_ kind: String, to domain: String) {
             var hosts = hosts
-            hosts.isSigned = kind == "signed" || kind == "optional"
-            if kind == "sts" || kind == "optional" { hosts.permitted = ["mx1.hoster.example"] }
-            if kind == "other host" { hosts.permitted = ["mx2.hoster.example"] }
+            hosts.isDNSSECValidated = kind == "signed" || kind == "optional"
+            if kind == "sts" || kind == "optional" { hosts.hostsPermittedByMTASTS = ["mx1.hoster.example"] }
+            if kind == "other host" { hosts.hostsPermittedByMTASTS = ["mx2.hoster.example"] }
             probe.mailHosts[domain] = .success(hosts)
             probe.submit(to: "r@" + domain) {
                 if kind == "optional" { $0.envelope.options.tls = .optional }

@@ -27,31 +27,31 @@ struct HealingPaceTests {
     func pace() {
         var bench = Bench()
         bench.accept(200, in: .milliseconds(3), isCopying: false)
-        #expect(bench.pace.share == 0.125, "carefully at first")
+        #expect(bench.pace.rateShare == 0.125, "carefully at first")
         bench.accept(50, in: .milliseconds(4), isCopying: true)
-        #expect(bench.pace.share > 0.125)
+        #expect(bench.pace.rateShare > 0.125)
         bench.accept(200, in: .milliseconds(20), isCopying: true)
-        let slowest = bench.pace.share
+        let slowest = bench.pace.rateShare
         #expect(slowest < 0.02)
         bench.accept(49, in: .milliseconds(3), isCopying: true)
-        #expect(bench.pace.share == slowest, "too few say nothing")
+        #expect(bench.pace.rateShare == slowest, "too few say nothing")
         bench.accept(1000, in: .milliseconds(3), isCopying: true)
-        #expect(bench.pace.share > 0.5)
+        #expect(bench.pace.rateShare > 0.5)
         bench.accept(100, in: .milliseconds(20), isCopying: true)
-        #expect(bench.pace.share < 1)
+        #expect(bench.pace.rateShare < 1)
         bench.now = bench.now + .seconds(1)
-        #expect(bench.pace.adapt(at: bench.accepts, isCopying: true, bench.now) && bench.pace.share == 1)
+        #expect(bench.pace.adapt(at: bench.accepts, isCopying: true, bench.now) && bench.pace.rateShare == 1)
     }
 
     @Test("a few slow ones among many quick ones are noticed")
     func tail() {
         var bench = Bench()
         bench.accept(200, in: .milliseconds(2), isCopying: false)
-        let before = bench.pace.share
+        let before = bench.pace.rateShare
         for _ in 0..<5 {
             bench.accept(45, in: .milliseconds(2), isCopying: true)
             bench.accept(5, in: .milliseconds(40), isCopying: true)
         }
-        #expect(bench.pace.share < before)
+        #expect(bench.pace.rateShare < before)
     }
 }

@@ -181,7 +181,7 @@ struct BackOffTests {
         }
         probe.submit(from: nil, to: "z@dead.example")
         try run(probe, for: .hours(2), step: .seconds(10), dead)
-        let warned = probe.notices.compactMap(\.concerns)
+        let warned = probe.notices.compactMap(\.originalMessageID)
         let tried = Set(probe.attempts.map(\.message))
         let waiting = parked.filter { !tried.contains($0) }
         #expect(!waiting.isEmpty && waiting.allSatisfy { id in warned.filter { $0 == id }.count == 1 })
@@ -226,7 +226,7 @@ struct BackOffTests {
         #expect(probe.commandAnswers == [.done, .done, .done])
         #expect(probe.message(parked[0])?.state == .held)
         #expect(probe.message(parked[1]) == nil && probe.message(parked[2]) == nil)
-        #expect(probe.notices.map(\.concerns) == [parked[2]])
+        #expect(probe.notices.map(\.originalMessageID) == [parked[2]])
         #expect(probe.status.parked == 2)
         probe.command(.release, parked[0])
         #expect(probe.message(parked[0])?.state == .due && probe.status.parked == 3)

@@ -22,7 +22,7 @@ struct DestinationsTests {
 
         mutating func fail(_ times: Int = 1, isProbe: Bool = false, longest: Duration = .hours(4)) {
             for _ in 0..<times {
-                all.failed(
+                all.recordDeferral(
                     dead, Reply(451, 4, 4, 1, "no answer"), isProbe: isProbe, longest: longest, spread: 0.5, at: now)
             }
         }
@@ -45,7 +45,7 @@ struct DestinationsTests {
 
         mutating func end(hadEvidence: Bool = true) {
             guard let key = all.backedOffDestination(dead) else { return }
-            all.ended(key, hadEvidence: hadEvidence, at: now)
+            all.recordJobEnd(key, hadEvidence: hadEvidence, at: now)
         }
 
         mutating func advance(_ duration: Duration) { now = now + duration }
@@ -56,7 +56,7 @@ struct DestinationsTests {
         var bench = Bench()
         bench.fail(4)
         #expect(bench.all.backedOffDestination(bench.dead) == nil && bench.all.count == 1)
-        bench.all.succeeded(address("other@dead.EXAMPLE"), at: bench.now)
+        bench.all.recordSuccess(address("other@dead.EXAMPLE"), at: bench.now)
         #expect(bench.all.isEmpty)
         bench.fail(4)
         #expect(bench.all.backedOffDestination(bench.dead) == nil)
@@ -121,18 +121,18 @@ struct DestinationsTests {
         var inProgress = 1
         var widths: [Int] = []
         for _ in 0..<11 {
-            bench.all.succeeded(bench.dead, at: bench.now)
+            bench.all.recordSuccess(bench.dead, at: bench.now)
             bench.end()
             inProgress += bench.release() - 1
             widths.append(inProgress)
         }
         #expect(widths == [2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 1024])
         while bench.all.parkedCount > 0 {
-            bench.all.succeeded(bench.dead, at: bench.now)
+            bench.all.recordSuccess(bench.dead, at: bench.now)
             bench.end()
             #expect(bench.release() == 1)
         }
-        bench.all.succeeded(bench.dead, at: bench.now)
+        bench.all.recordSuccess(bench.dead, at: bench.now)
         #expect(bench.all.isEmpty)
     }
 
@@ -143,7 +143,7 @@ struct DestinationsTests {
         for _ in 0..<100 { bench.park() }
         bench.advance(.seconds(6))
         _ = bench.release()
-        for _ in 0..<3 { bench.all.succeeded(bench.dead, at: bench.now) }
+        for _ in 0..<3 { bench.all.recordSuccess(bench.dead, at: bench.now) }
         bench.end()
         #expect(bench.release() == 8)
         for _ in 0..<3 {
@@ -168,7 +168,7 @@ struct DestinationsTests {
         #expect(bench.release() == 1)
         bench.fail(10)
         bench.park()
-        bench.all.succeeded(bench.dead, at: bench.now)
+        bench.all.recordSuccess(bench.dead, at: bench.now)
         #expect(bench.release() == 1)
     }
 
@@ -194,7 +194,7 @@ struct DestinationsTests {
         bench.all.unpark(many[0])
         bench.advance(.seconds(6))
         _ = bench.release()
-        bench.all.succeeded(bench.dead, at: bench.now)
+        bench.all.recordSuccess(bench.dead, at: bench.now)
         _ = bench.release()
         #expect(!bench.all.parked.contains(many[1]) && !bench.all.parked.contains(one))
         #expect(many[2...].allSatisfy { bench.all.parked.contains($0) } && bench.all.parkedCount == 8)
@@ -236,15 +236,15 @@ struct DestinationsTests {
         var all = Destinations()
         func fail(_ domain: String, _ times: Int) {
             for _ in 0..<times {
-                all.failed(
+                all.recordDeferral(
                     address("r@\(domain)"), reply, isProbe: false, longest: .hours(1), spread: 0, at: Self.start)
             }
         }
         fail("dead.example", 5)
-        for number in 0..<Destinations.limit + 1000 { fail("d\(number).example", 1) }
-        #expect(all.count == Destinations.limit)
+        for number in 0..<Destinations.maximumDomains + 1000 { fail("d\(number).example", 1) }
+        #expect(all.count == Destinations.maximumDomains)
         #expect(all.backedOffDestination(address("r@dead.example")) != nil)
-        #expect(all.known(address("r@d\(Destinations.limit + 999).example")) != nil)
+        #expect(all.trackedDestination(address("r@d\(Destinations.maximumDomains + 999).example")) != nil)
     }
 
     @Test("which replies speak of the destination")

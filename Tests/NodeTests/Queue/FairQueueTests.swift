@@ -98,9 +98,9 @@ struct FairQueueTests {
 
     @Test("names are keys without regard to case, and apart by kind")
     func names() {
-        #expect(nameKey("Example.COM".utf8) == nameKey("example.com".utf8))
-        #expect(nameKey("a".utf8, kind: 1) != nameKey("a".utf8, kind: 2))
-        #expect(Set((0..<10_000).map { nameKey("u\($0)".utf8) }).count == 10_000)
+        #expect(caseInsensitiveHash("Example.COM".utf8) == caseInsensitiveHash("example.com".utf8))
+        #expect(caseInsensitiveHash("a".utf8, kind: 1) != caseInsensitiveHash("a".utf8, kind: 2))
+        #expect(Set((0..<10_000).map { caseInsensitiveHash("u\($0)".utf8) }).count == 10_000)
     }
 
     /// The same by arrays: users in a round, each with a round of destinations, each with a list.

@@ -18,8 +18,8 @@ struct ParkingCostTests {
         let (sender, now) = (probe.node.queue[small].senderKey, probe.now.instant)
         for address in addresses.prefix(50) {
             probe.node.router.monitor.recordRefusal(of: sender, at: .domain(address.destinationKey), now)
-            for _ in 0..<Destinations.threshold {
-                probe.node.waits.destinations.failed(
+            for _ in 0..<Destinations.backOffThreshold {
+                probe.node.waits.destinations.recordDeferral(
                     address, Reply(451, 4, 4, 1, "later"), isProbe: false, longest: .hours(1), spread: 0, at: now)
             }
         }
@@ -56,7 +56,9 @@ struct ParkingCostTests {
     @Test("one event releases fewer entries of a large message than of small ones")
     func release() throws {
         _ = try parked()
-        for address in addresses.prefix(50) { probe.node.waits.destinations.succeeded(address, at: probe.now.instant) }
+        for address in addresses.prefix(50) {
+            probe.node.waits.destinations.recordSuccess(address, at: probe.now.instant)
+        }
         probe.call { $0.reviewDestinations() }
         #expect(probe.status.parked == 40)
         probe.advance(.zero)

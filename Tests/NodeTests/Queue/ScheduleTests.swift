@@ -231,7 +231,7 @@ struct ScheduleTests {
         #expect(probe.notices.count == 1)
         let warning = try #require(probe.notices.first)
         #expect(warning.reversePath == nil)
-        #expect(warning.concerns == id)
+        #expect(warning.originalMessageID == id)
         #expect(probe.message(id)?.state == .retrying)
         let again = try probe.restarted()
         _ = try deferAll(again, id, for: .hours(2))
@@ -246,7 +246,7 @@ struct ScheduleTests {
             if !probe.wanted.isEmpty { try probe.refuse("up") }
             probe.advance(.minutes(1))
         }
-        #expect(probe.notices.map(\.concerns) == [id])
+        #expect(probe.notices.map(\.originalMessageID) == [id])
         #expect(probe.message(id)?.state == .waitingForUpstream)
         #expect(probe.message(id)?.recipients.map(\.tries) == [1])
     }

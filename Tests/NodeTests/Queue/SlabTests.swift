@@ -44,7 +44,7 @@ struct SlabTests {
         var slab = Slab<[Int]>()
         let keys = (0..<10_000).map { slab.insert([$0]) }
         for key in keys where key != keys[5000] { slab.remove(key) }
-        #expect(slab.allocatedPlaces <= 512)
+        #expect(slab.allocatedSlotCount <= 512)
         let copy = slab
         let later = (0..<10_000).map { slab.insert([-$0]) }
         #expect(keys.filter { slab.contains($0) } == [keys[5000]])

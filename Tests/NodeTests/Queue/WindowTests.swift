@@ -17,7 +17,7 @@ struct WindowTests {
         }.started()
     }
 
-    private func isOpen(_ probe: NodeProbe) -> Bool { WindowTests.window.opening(after: probe.now.wall) == nil }
+    private func isOpen(_ probe: NodeProbe) -> Bool { WindowTests.window.nextOpening(after: probe.now.wall) == nil }
 
     @Test("mail that stood in line until the route closed goes when it opens")
     func inLine() throws {

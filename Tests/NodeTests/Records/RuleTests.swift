@@ -114,10 +114,10 @@ struct RuleTests {
     @Test("a new rule reaches a long lane in several turns, and nothing of it is sent meanwhile", .fullOnly)
     func longLane() throws {
         let probe = NodeProbe("up").started()
-        let ids = (0..<2 * QueueReview.perTurn + 50).map { _ in probe.submit().id }
+        let ids = (0..<2 * QueueReview.slotsPerTurn + 50).map { _ in probe.submit().id }
         let (other, _) = probe.submit(to: "r@c.example")
         set(.toDomain("b.example"), .hold, at: probe)
-        #expect(ids.count { probe.message($0)?.state == .held } == QueueReview.perTurn)
+        #expect(ids.count { probe.message($0)?.state == .held } == QueueReview.slotsPerTurn)
         try probe.connect("up")
         try probe.connect("up")
         #expect(probe.runningTransactions.map(\.message) == [other], "other mail goes on")
@@ -136,7 +136,7 @@ struct RuleTests {
         let entry = Suppression(
             address: "ann@b.example", cause: .manual, reason: "", by: "me", at: probe.now.wall, until: nil)
         _ = try records.set([rule.write, entry.write], at: probe.now.wall)
-        while let writing = records.fileToStore() { records.stored(through: writing.mark) }
+        while let writing = records.fileToStore() { records.markStored(through: writing.mark) }
         let delta = try #require(records.delta(forPeer: probe.configuration.replica))
         probe.feed(.cluster(.received(.recordsDelta(delta), from: other, incarnation: 1)))
         #expect(refusal(of: "a@b", user: "shop", at: probe) == 550)

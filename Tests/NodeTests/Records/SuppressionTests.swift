@@ -97,7 +97,7 @@ struct SuppressionTests {
         }
         #expect(probe.notices.count == 1 && probe.answer(ticket) == nil)
         let journal = try #require(probe.frames.last).journal
-        probe.call { $0.committed(journal, upTo: $0.journals.end(of: journal) - 1) }
+        probe.call { $0.handleCommit(journal, upTo: $0.journals.end(of: journal) - 1) }
         #expect(probe.answer(ticket) == nil, "the accept frame alone is not enough")
         probe.answerDisk()
         #expect(probe.answer(ticket) == 250 && probe.results(id) == ["suppressed"])

@@ -29,7 +29,7 @@ struct SampleMail {
         var envelope = Envelope(reversePath: nil, recipients: recipients)
         envelope.options.hold = sendAt.map { .until($0) }
         return Submission(
-            id: MessageID(.zero), envelope: envelope, prefix: [], content: .inline(Array(text.utf8)), size: 0,
+            id: MessageID(.zero), envelope: envelope, addedHeaders: [], content: .inline(Array(text.utf8)), size: 0,
             hasEightBit: false,
             requestPart: request.map(RequestPart.init))
     }
@@ -52,7 +52,7 @@ struct Watches {
     }
 
     var isHeld: Bool { !holds.isEmpty }
-    var held: [String] { holds.scopes.map(\.options).sorted() }
+    var held: [String] { holds.scopes.map(\.commandLineOptions).sorted() }
     var isQuiet: Bool { !isHeld && nodes.allSatisfy(\.findings.isEmpty) }
 
     mutating func wait(_ time: Duration) {
@@ -69,15 +69,16 @@ struct Watches {
     private mutating func applyHolds() {
         for node in nodes.indices {
             while let (scope, reason) = nodes[node].takeHold(at: now) {
-                holds.add(MailRule(.sender(scope), .hold, by: Node.ownName, reason: reason, at: now.wall), for: scope)
-                for other in nodes.indices { nodes[other].follow(holds, at: now) }
+                holds.add(
+                    MailRule(.sender(scope), .hold, by: Node.systemActorName, reason: reason, at: now.wall), for: scope)
+                for other in nodes.indices { nodes[other].updateHolds(holds, at: now) }
             }
         }
     }
 
     mutating func releaseAll() {
         holds = SenderHolds()
-        for node in nodes.indices { nodes[node].follow(holds, at: now) }
+        for node in nodes.indices { nodes[node].updateHolds(holds, at: now) }
     }
 
     private mutating func anyNode() -> Int { Int.random(in: nodes.indices, using: &random) }
@@ -87,7 +88,7 @@ struct Watches {
     mutating func send(_ count: Int, reported share: Double = 0, on node: Int? = nil) -> [WallTime] {
         let (node, key) = (node ?? anyNode(), random.next())
         nodes[node].count(
-            .init(scope: scope, time: now.wall.unixSeconds, counts: .init(tried: count, first: count)), key: key,
+            .init(scope: scope, time: now.wall.unixSeconds, counts: .init(tried: count, firstTries: count)), key: key,
             at: now)
         return share == 0 ? [] : (0..<count).compactMap { _ in random.chance(share) ? now.wall : nil }
     }
@@ -117,7 +118,7 @@ struct Watches {
         applyHolds()
         let tried = mail.recipients.filter { address in
             guard isHeld else { return true }
-            var part = sender.part(to: address, content: repetition?.content, traffic: mail.isBulk ? .bulk : nil)
+            var part = sender.narrowed(to: address, content: repetition?.content, traffic: mail.isBulk ? .bulk : nil)
             (part.list, part.tag) = (mail.list, mail.tags.joined(separator: ","))
             return !holds.contains(part)
         }

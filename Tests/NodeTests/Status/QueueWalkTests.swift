@@ -51,7 +51,7 @@ struct QueueWalkTests {
             if built.count == 3 { probe.command(.cancel, ids[0]) }
         }
         #expect(built == [0, 0, 5, 10, 15, 20])
-        #expect(probe.node.found(walk).messages.map(\.id) == Array(ids[1..<25]))
+        #expect(probe.node.searchResult(walk).messages.map(\.id) == Array(ids[1..<25]))
     }
 
     @Test(
@@ -72,7 +72,7 @@ struct QueueWalkTests {
         #expect(all.matched == 11 && all.messages.count == 5)
         var walk = QueueWalk(filter, limit: 5)
         while !probe.node.advance(&walk, most: 7, at: probe.now) {}
-        let found = probe.node.found(walk)
+        let found = probe.node.searchResult(walk)
         #expect(found.messages.map(\.id) == all.messages.map(\.id) && found.matched == all.matched)
     }
 }

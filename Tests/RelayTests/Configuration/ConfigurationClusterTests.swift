@@ -16,7 +16,7 @@ private func file(_ cluster: String, listener: String = "", relayFrom: String = 
     """
 }
 
-private func read(_ text: String) -> Configuration.Reading { Configuration.read(Array(text.utf8)) }
+private func read(_ text: String) -> Configuration.LoadResult { Configuration.read(Array(text.utf8)) }
 
 private let three = #"peers: ["10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"], secretFiles: ["s"]"#
 

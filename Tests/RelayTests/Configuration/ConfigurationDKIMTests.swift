@@ -5,7 +5,7 @@ import Testing
 
 @testable import Configuration
 
-private func read(_ dkim: String, upstream: String = "10.0.1.5:25") -> Configuration.Reading {
+private func read(_ dkim: String, upstream: String = "10.0.1.5:25") -> Configuration.LoadResult {
     let text = """
         {
           node: { name: "a" },

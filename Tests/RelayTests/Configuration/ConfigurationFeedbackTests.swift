@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Configuration of feedback", .timeLimited)
 struct ConfigurationFeedbackTests {
-    private func read(_ upstream: String, _ feedback: String) -> Configuration.Reading {
+    private func read(_ upstream: String, _ feedback: String) -> Configuration.LoadResult {
         Configuration.read(
             Array(
                 """
@@ -26,7 +26,7 @@ struct ConfigurationFeedbackTests {
         #expect(upstream.feedback?.form == .plain)
         #expect(upstream.feedback?.secretFile == "/etc/baton/plain")
         #expect(upstream.envelopeSender == "b+{id}@B.example.net")
-        #expect(upstream.isConfirmed)
+        #expect(upstream.reportsDeliveryStatus)
         #expect(configuration.feedback.domain == "b.example.net")
         #expect(configuration.feedback.secretFile == "/etc/baton/tags")
     }
@@ -34,7 +34,7 @@ struct ConfigurationFeedbackTests {
     @Test("an upstream without either is not confirmed")
     func blind() throws {
         let configuration = try #require(read("", "").configuration)
-        #expect(configuration.upstreams.first?.isConfirmed == false)
+        #expect(configuration.upstreams.first?.reportsDeliveryStatus == false)
     }
 
     @Test(

@@ -10,7 +10,7 @@ private func plain(_ value: JSON5) -> String {
     switch value.kind {
     case .array(let items): "[" + items.map(plain).joined(separator: ",") + "]"
     case .object(let members): "{" + members.map { "\($0.key):\(plain($0.value))" }.joined(separator: ",") + "}"
-    default: value.described
+    default: value.diagnosticDescription
     }
 }
 
@@ -27,22 +27,22 @@ struct ConfigurationJSON5Tests {
     func extensions(_ text: String, _ expected: String) throws {
         let value = try read(text)
         #expect(
-            (expected == "an empty list" ? value.described : plain(value)).replacing(".0", with: "")
+            (expected == "an empty list" ? value.diagnosticDescription : plain(value)).replacing(".0", with: "")
                 == expected.replacing(".0", with: ""))
     }
 
     @Test("every value knows its line and column")
     func places() throws {
         guard case .object(let members) = try read("// one\n{ a: 1,\n  'b': [\n2] }").kind else {
-            throw JSON5Error(place: .init(line: 0, column: 0), text: "")
+            throw JSON5Error(position: .init(line: 0, column: 0), text: "")
         }
-        #expect(members[0].place == .init(line: 2, column: 3))
-        #expect(members[0].value.place == .init(line: 2, column: 6))
+        #expect(members[0].position == .init(line: 2, column: 3))
+        #expect(members[0].value.position == .init(line: 2, column: 6))
         guard case .array(let items) = members[1].value.kind else {
             Issue.record("b is no array")
             return
         }
-        #expect(items[0].place == .init(line: 4, column: 1))
+        #expect(items[0].position == .init(line: 4, column: 1))
     }
 
     @Test(
@@ -64,7 +64,7 @@ struct ConfigurationJSON5Tests {
         ])
     func errors(_ text: String, _ line: Int, _ message: String) {
         let error = #expect(throws: JSON5Error.self) { try read(text) }
-        #expect(error?.place.line == line)
+        #expect(error?.position.line == line)
         #expect(error?.text == message)
     }
 

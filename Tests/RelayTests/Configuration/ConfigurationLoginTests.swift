@@ -10,7 +10,7 @@ import Testing
 
 private let hash = StoredPassword("pencil", salt: Array("0123456789abcdef".utf8), iterations: 4096)?.text ?? ""
 
-private func read(listener: String = "", smtp: String = "", upstream: String = "") -> Configuration.Reading {
+private func read(listener: String = "", smtp: String = "", upstream: String = "") -> Configuration.LoadResult {
     let text = """
         {
           node: { name: "a" },

@@ -35,8 +35,8 @@ struct ConfigurationRestartTests {
         let before = try read(Self.file)
         let after = try read(Self.file.replacing(old, with: new))
         #expect(before != after)
-        #expect(before.changesForNextStart(to: after) == names)
-        #expect(before.changesForNextStart(to: before) == [])
+        #expect(before.changesRequiringRestart(to: after) == names)
+        #expect(before.changesRequiringRestart(to: before) == [])
     }
 
     @Test(

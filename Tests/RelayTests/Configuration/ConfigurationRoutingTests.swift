@@ -61,7 +61,7 @@ struct ConfigurationRoutingTests {
         let checksums = try [
             #"rate: "9/d""#, #"rate: "9/24h""#, #"rate: "9/d", singleSignature: false"#,
             #"rate: "9/d", defaultHeaders: { "X-A": "1" }"#,
-        ].map { try read(file(upstream: $0)).gossip["sections"] }
+        ].map { try read(file(upstream: $0)).gossipedChecksums["sections"] }
         #expect(Set(checksums).count == 4)
         for wrong in [
             #"rate: ["9/d", "9/24h"]"#, #"warmup: { from: "1/24h", to: "9/d", over: "9d" }"#,

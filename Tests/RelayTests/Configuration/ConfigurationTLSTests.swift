@@ -9,7 +9,7 @@ struct ConfigurationTLSTests {
     private func read(
         listener: String = #"tls: "optional""#, smtp: String = #"certificateFile: "a", privateKeyFile: "b""#,
         upstream: String = ""
-    ) -> Configuration.Reading {
+    ) -> Configuration.LoadResult {
         Configuration.read(
             Array(
                 """

@@ -9,7 +9,7 @@ import Testing
 
 @Suite("Configuration of delivery windows and rewriting", .timeLimited)
 struct ConfigurationWindowTests {
-    private func read(_ route: String, rest: String = "") -> Configuration.Reading {
+    private func read(_ route: String, rest: String = "") -> Configuration.LoadResult {
         let text = """
             { node: { name: "a" }, smtp: { hostname: "r.example", listeners: [{ address: "0.0.0.0:2525" }], relayFrom: ["::1"] },
               upstreams: [{ name: "own", address: ["10.0.1.5:25"] }], routes: [{ upstreams: ["own"], \(route) }], \(rest) }
@@ -25,11 +25,11 @@ struct ConfigurationWindowTests {
         #expect(reading.errors.isEmpty)
         let window = try #require(reading.configuration?.routes[0].window)
         // Friday evening in winter; the clocks change on the last Sunday of March.
-        #expect(window.opening(after: try time("2027-03-26T18:59:59Z")) == nil)
-        #expect(window.opening(after: try time("2027-03-26T19:00:00Z")) == (try time("2027-03-29T06:00:00Z")))
-        #expect(window.opening(after: try time("2027-10-29T18:00:00Z")) == (try time("2027-11-01T07:00:00Z")))
+        #expect(window.nextOpening(after: try time("2027-03-26T18:59:59Z")) == nil)
+        #expect(window.nextOpening(after: try time("2027-03-26T19:00:00Z")) == (try time("2027-03-29T06:00:00Z")))
+        #expect(window.nextOpening(after: try time("2027-10-29T18:00:00Z")) == (try time("2027-11-01T07:00:00Z")))
         // Years beyond those that the database has.
-        #expect(window.opening(after: try time("2040-07-02T05:00:00Z")) == (try time("2040-07-02T06:00:00Z")))
+        #expect(window.nextOpening(after: try time("2040-07-02T05:00:00Z")) == (try time("2040-07-02T06:00:00Z")))
     }
 
     @Test(
@@ -48,7 +48,7 @@ struct ConfigurationWindowTests {
     func otherZones() throws {
         let now = try time("2026-12-22T00:00:00Z")
         #expect(TimeZoneFile.offsets(of: "Asia/Kolkata", from: now)?.last?.seconds == 19_800)
-        #expect(ZoneRule("<+0330>-3:30")?.standard == 12_600)
+        #expect(ZoneRule("<+0330>-3:30")?.standardOffset == 12_600)
         let newYork = try #require(ZoneRule("EST5EDT,M3.2.0,M11.1.0"))
         #expect(
             newYork.transitions(in: 2027).map(\.from) == [

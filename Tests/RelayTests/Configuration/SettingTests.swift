@@ -49,6 +49,6 @@ struct SettingTests {
         let setting = try #require(settings.first { $0.path == path }).setting
         let (changed, _) = try read(value, as: setting)
         #expect(Configuration().changes(to: changed) == [name])
-        #expect((changed.gossip != Configuration().gossip) == isCompared)
+        #expect((changed.gossipedChecksums != Configuration().gossipedChecksums) == isCompared)
     }
 }

@@ -9,7 +9,7 @@ struct VariableExpansionTests {
     /// Nil if there is an error.
     private func expanded(_ text: String, a: String = "x") -> String? {
         var expansion = VariableExpansion(report: ConfigurationReport(), lookUp: { $0 == "A" ? a : nil })
-        var value = JSON5(kind: .string(text), place: JSON5.Place(line: 1, column: 1))
+        var value = JSON5(kind: .string(text), position: JSON5.TextPosition(line: 1, column: 1))
         expansion.expand(&value)
         guard expansion.report.errors.isEmpty, case .string(let result) = value.kind else { return nil }
         return result

@@ -12,7 +12,7 @@ import Testing
 struct MailHostTests {
     private func hosts(_ answer: DNSAnswer, of domain: String = "d.example") -> Result<[String], DomainFailure> {
         return MailHost.hosts(of: domain, answer, own: ["relay.example"]).map {
-            MailHosts(sorted: $0, answer).inOrderOfTrial()
+            MailHosts(sorted: $0, answer).inConnectionOrder()
         }
     }
 
@@ -63,7 +63,7 @@ struct MailHostTests {
         }
     }
 
-    private func read(_ upstream: String, _ rest: String = "") -> Configuration.Reading {
+    private func read(_ upstream: String, _ rest: String = "") -> Configuration.LoadResult {
         let text = """
             { node: { name: "a" }, smtp: { hostname: "relay.example", postmaster: "p@example", relayFrom: [],
               listeners: [{ address: "127.0.0.1:2525" }] }, upstreams: [{ name: "direct", type: "mx" \(upstream) }] \(rest) }

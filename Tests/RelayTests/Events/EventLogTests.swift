@@ -27,9 +27,9 @@ struct EventLogTests {
     func smallLimit() async throws {
         let directory = try TemporaryDirectory()
         let environment = Store.Environment(
-            now: { Now(instant: Clock.instant(), wall: Clock.wall()) }, send: { _, _ in }, changed: { _ in },
-            failed: { Issue.record("\($0)") })
-        let store = Store(directory: directory.path, peers: [], overwrites: true, environment)
+            now: { Now(instant: Clock.instant(), wall: Clock.wall()) }, send: { _, _ in }, onChange: { _ in },
+            onFailure: { Issue.record("\($0)") })
+        let store = Store(directory: directory.path, peers: [], usesSecureDelete: true, environment)
         let erasures = Erasures(path: directory.path + "/erasures", cluster: "test")
         let log = EventLog(store, directory: directory.path, erasures: erasures, quarantine: QuarantinedItems())
         defer {

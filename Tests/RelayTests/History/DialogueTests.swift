@@ -40,11 +40,11 @@ struct DialogueTests {
         #expect(recorder.end(2) == nil)
         let opening = ["upstream: 220 mx", "note: AUTH PLAIN", "note: AUTH continuation"]
         #expect(
-            lines(dialogues.of(first)) == [
+            lines(dialogues.transcripts(first)) == [
                 opening + ["baton: MAIL FROM:<1>", "baton: DATA", "baton: MAIL FROM:<2>", "upstream: 250 one"]
             ])
         #expect(
-            lines(dialogues.of(second)) == [
+            lines(dialogues.transcripts(second)) == [
                 opening + ["baton: MAIL FROM:<2>", "upstream: 250 one", "upstream: 550 two"]
             ])
     }
@@ -60,7 +60,7 @@ struct DialogueTests {
         say("RSET", &recorder)
         let (id, words) = (MessageID(ULID(high: 1, low: 2)), recorder.end(2))
         dialogues.keep(try #require(words), of: id, attempt: 1, at: "ses", "mx:25", isSmooth: true)
-        #expect(lines(dialogues.of(id)) == [["baton: RSET"]])
+        #expect(lines(dialogues.transcripts(id)) == [["baton: RSET"]])
     }
 
     @Test("the oldest are forgotten first, and refusals stay while others pass", arguments: [false, true])
@@ -77,10 +77,12 @@ struct DialogueTests {
                 try #require(words), of: MessageID(ULID(high: 1, low: number)), attempt: 1, at: "ses", "",
                 isSmooth: number > 0)
         }
-        #expect(dialogues.of(MessageID(ULID(high: 1, low: 0))).count == 1)
-        #expect(dialogues.of(MessageID(ULID(high: 1, low: 1))).isEmpty)
-        #expect(dialogues.of(MessageID(ULID(high: 1, low: 1999))).count == 1)
-        let remembered = (0..<2000 as Range<UInt64>).count { !dialogues.of(MessageID(ULID(high: 1, low: $0))).isEmpty }
+        #expect(dialogues.transcripts(MessageID(ULID(high: 1, low: 0))).count == 1)
+        #expect(dialogues.transcripts(MessageID(ULID(high: 1, low: 1))).isEmpty)
+        #expect(dialogues.transcripts(MessageID(ULID(high: 1, low: 1999))).count == 1)
+        let remembered = (0..<2000 as Range<UInt64>).count {
+            !dialogues.transcripts(MessageID(ULID(high: 1, low: $0))).isEmpty
+        }
         #expect((400..<430).contains(remembered))
     }
 
@@ -89,14 +91,14 @@ struct DialogueTests {
         var dialogues = Dialogues()
         var recorder = DialogueRecorder()
         // The text of this many transcripts fits within the limit, but not with over 100 bytes of overhead for each.
-        let count = UInt64(Dialogues.limit / 100)
+        let count = UInt64(Dialogues.maximumBufferSize / 100)
         for number in 0..<count {
             recorder.begin(number)
             say("RSET", &recorder)
             let (id, words) = (MessageID(ULID(high: 1, low: number)), recorder.end(number))
             dialogues.keep(try #require(words), of: id, attempt: 1, at: "ses", "", isSmooth: true)
         }
-        #expect(dialogues.of(MessageID(ULID(high: 1, low: 0))).isEmpty)
-        #expect(dialogues.of(MessageID(ULID(high: 1, low: count - 10_000))).count == 1)
+        #expect(dialogues.transcripts(MessageID(ULID(high: 1, low: 0))).isEmpty)
+        #expect(dialogues.transcripts(MessageID(ULID(high: 1, low: count - 10_000))).count == 1)
     }
 }

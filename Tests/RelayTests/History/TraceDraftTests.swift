@@ -46,11 +46,13 @@ struct TraceDraftTests {
         func append(_ record: Record) throws {
             let start = bytes.count
             try Frame.append(record, epoch: 1, journal: journal, offset: UInt64(start), to: &bytes)
-            frames.append(try #require(Frame.located(bytes, in: start..<bytes.count, of: journal, at: UInt64(start))))
+            frames.append(
+                try #require(Frame.decodeWithoutContent(bytes, in: start..<bytes.count, of: journal, at: UInt64(start)))
+            )
         }
 
         func drafts(of frames: some Sequence<ScannedFrame>, subject: String? = nil, limit: Int = .max) -> TraceDrafts {
-            let drafts = TraceDrafts(limit: limit)
+            let drafts = TraceDrafts(maximumTotalSize: limit)
             for frame in frames { drafts.add(frame, subject: subject, of: journal) }
             return drafts
         }

@@ -92,10 +92,10 @@ struct ClusterRunTests {
         let sink = try await TestSink()
         let cluster = try await TestCluster(upstreams: [sink.address])
         _ = try await cluster["a"].untilReady()
-        #expect(await cluster["b"].handle.record(key: "drain/a", value: Array("test".utf8)) == .done)
+        #expect(await cluster["b"].handle.writeRecord(key: "drain/a", value: Array("test".utf8)) == .done)
         try await until("a is drained") { await cluster["a"].handle.status().state == .drained }
         #expect(await cluster["a"].handle.isReady() == false)
-        #expect(await cluster["c"].handle.record(key: "drain/a", value: nil) == .done)
+        #expect(await cluster["c"].handle.writeRecord(key: "drain/a", value: nil) == .done)
         _ = try await accept(1, by: try await cluster["a"].untilReady())
         try await sink.until(1)
         #expect(await cluster["c"].handle.forget("nobody", acceptsLoss: false) != .done)
@@ -121,7 +121,7 @@ struct ClusterRunTests {
         let relay = cluster["b"].handle
         @Sendable func known() async -> Int {
             await relay.onLoop { [host = relay.host] in
-                host.withNode { $0.clients.open(by: .address("127.0.0.1")) }
+                host.withNode { $0.clients.connectionCount(by: .address("127.0.0.1")) }
             }
         }
         try await onLoop { loop in
@@ -160,7 +160,7 @@ struct ClusterRunTests {
         #expect(FileManager.default.fileExists(atPath: path + ".damaged"))
         try await until("its copy is whole again") {
             let ledger = try? cluster["c"].handle.directory.loadLedger()
-            return ledger?.damaged.isEmpty == true && copy(path)?.prefix(end) == copy(reference)?.prefix(end)
+            return ledger?.damagedJournals.isEmpty == true && copy(path)?.prefix(end) == copy(reference)?.prefix(end)
         }
         let status = await cluster["c"].handle.status().journals.first { $0.id == journal }
         #expect(status?.isWhole == true)
@@ -261,7 +261,7 @@ final class TestCluster {
         configuration.cluster.lease = .seconds(10)
         let runner = try NodeRunner(configuration, options: .test)
         runners[name] = runner
-        let advertised = await runner.handle.advertised()
+        let advertised = await runner.handle.advertisedAddress()
         addresses[name] = advertised.flatMap { HostPort(text: $0) }
     }
 

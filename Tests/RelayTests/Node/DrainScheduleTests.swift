@@ -14,7 +14,8 @@ struct DrainScheduleTests {
     @Test(
         "busy clients are left alone first, and a fifth of the timeout remains for the handover",
         arguments: [
-            (0.0, DrainStage.noticed), (9.9, .noticed), (10, .endingAtChecks), (17.9, .endingAtChecks),
+            (0.0, DrainStage.noticedByBalancers), (9.9, .noticedByBalancers), (10, .endingAtNoopOrReset),
+            (17.9, .endingAtNoopOrReset),
             (18, .endingAfterMessages), (20, .closed),
         ])
     func stages(_ seconds: Double, _ expected: DrainStage) {
@@ -30,14 +31,14 @@ struct DrainScheduleTests {
         #expect(busy.stage(at: time(19), isInRotation: true, lastUse: time(15)) == .announced)
         #expect(busy.stage(at: time(20), isInRotation: true, lastUse: time(20)) == .closed)
         #expect(idle.stage(at: time(2), isInRotation: true, lastUse: nil) == .announced)
-        #expect(idle.stage(at: time(3), isInRotation: true, lastUse: time(-60)) == .noticed)
+        #expect(idle.stage(at: time(3), isInRotation: true, lastUse: time(-60)) == .noticedByBalancers)
     }
 
     @Test("SIGTERM shortens a long drain, and does not extend a short one")
     func shortened() {
         let long = DrainSchedule(at: time(0), timeout: .hours(1))
-        #expect(long.clientsEnd == time(3570))
-        #expect(long.shortened(to: .seconds(25), at: time(100)).clientsEnd == time(120))
+        #expect(long.clientDeadline == time(3570))
+        #expect(long.shortened(to: .seconds(25), at: time(100)).clientDeadline == time(120))
         #expect(long.shortened(to: .seconds(25), at: time(3590)).end == time(3600))
     }
 
@@ -55,10 +56,10 @@ struct DrainScheduleTests {
     func balancers() {
         var watch = BalancerWatch()
         #expect(!watch.isInRotation(at: time(0)))
-        for seconds in [0, 0.5, 1] { watch.checked(by: "192.0.2.1", isReady: true, at: time(seconds)) }
-        for seconds in [1.5, 2, 2.5] { watch.checked(by: "192.0.2.1", isReady: false, at: time(seconds)) }
+        for seconds in [0, 0.5, 1] { watch.recordHealthCheck(by: "192.0.2.1", isReady: true, at: time(seconds)) }
+        for seconds in [1.5, 2, 2.5] { watch.recordHealthCheck(by: "192.0.2.1", isReady: false, at: time(seconds)) }
         #expect(watch.isInRotation(at: time(2.6)) && !watch.isInRotation(at: time(2.8)))
-        for seconds in [0.0, 2] { watch.checked(by: "192.0.2.2", isReady: true, at: time(seconds)) }
+        for seconds in [0.0, 2] { watch.recordHealthCheck(by: "192.0.2.2", isReady: true, at: time(seconds)) }
         #expect(watch.isInRotation(at: time(6)))
         #expect(!watch.isInRotation(at: time(7)), "a balancer that stops checking is gone")
     }
@@ -66,14 +67,14 @@ struct DrainScheduleTests {
     @Test("checks for several backends do not make a balancer seem faster than it is")
     func severalChecks() {
         var watch = BalancerWatch()
-        for seconds in [0, 0.01, 2, 2.01] { watch.checked(by: "192.0.2.1", isReady: true, at: time(seconds)) }
+        for seconds in [0, 0.01, 2, 2.01] { watch.recordHealthCheck(by: "192.0.2.1", isReady: true, at: time(seconds)) }
         #expect(watch.isInRotation(at: time(4)))
     }
 
     @Test("a checker that never saw the node ready is not awaited")
     func neverReady() {
         var watch = BalancerWatch()
-        watch.checked(by: "192.0.2.1", isReady: false, at: time(0))
+        watch.recordHealthCheck(by: "192.0.2.1", isReady: false, at: time(0))
         #expect(!watch.isInRotation(at: time(0)))
     }
 }

@@ -58,7 +58,7 @@ struct RunnerTests {
         try await sink.until(3)
         try await until("the queue is empty") { await first.handle.status().queue.messages == 0 }
         let live = try #require(await first.handle.trace(ids[0]))
-        #expect(live.delivered == 1 && live.isFinished && live.takeovers == 0)
+        #expect(live.deliveredCount == 1 && live.isFinished && live.takeoverCount == 0)
         await first.stop()
         // The takeover at the next start retires the journal, because nothing in it is unfinished.
         let second = try NodeRunner(configuration, options: .test)
@@ -76,8 +76,8 @@ struct RunnerTests {
         let trace = try #require(await second.handle.trace(ids[2]))
         #expect(trace.sender == "a@example.com")
         #expect(trace.recipients == ["b@example.net"])
-        #expect(trace.events.contains { $0.mark == .delivered && $0.what.contains("250 2.0.0 Ok") })
-        #expect(!trace.isUncertain)
+        #expect(trace.events.contains { $0.mark == .delivered && $0.summary.contains("250 2.0.0 Ok") })
+        #expect(!trace.mayBeDuplicated)
         #expect(await second.handle.trace(MessageID(ULID(high: 1, low: 1))) == nil)
         await second.stop()
         sink.stop()

@@ -13,7 +13,7 @@ struct PeerFlowTests {
     @Test("a peer that takes nothing is dropped once as much waits for it as may, and the node goes on")
     func slow() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.queued = 16 << 20 }
+            let a = try TestPeers("a", on: loop) { $0.limits.maximumQueuedBytes = 16 << 20 }
             let b = try TestPeers("b", on: loop, seeds: [a])
             let raw = try await RawPeer(a, on: loop)
             _ = try await raw.greet(a)
@@ -23,7 +23,7 @@ struct PeerFlowTests {
             var most = 0
             for _ in 0..<200 {
                 a.peers.send(append(256 << 10), to: id)
-                most = max(most, a.peers.status.first { $0.id == id }?.queued ?? 0)
+                most = max(most, a.peers.status.first { $0.id == id }?.queuedBytes ?? 0)
             }
             #expect(most <= 16 << 20 && most > 15 << 20)
             try await until("the end is told") { a.happened == ["disconnected raw closedByUs"] }
@@ -40,12 +40,12 @@ struct PeerFlowTests {
         "64 MiB of copies under way delay a pulse or a vote only by what the connection holds",
         arguments: [false, true])
     func bulk(isVote: Bool) async throws {
-        let urgent = isVote ? .answer(Answer(id: ULID(high: 1, low: 1), part: 0, hasMore: false, what: [1])) : pulse
+        let urgent = isVote ? .answer(Answer(id: ULID(high: 1, low: 1), part: 0, hasMore: false, payload: [1])) : pulse
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.queued = 128 << 20 }
+            let a = try TestPeers("a", on: loop) { $0.limits.maximumQueuedBytes = 128 << 20 }
             let raw = try await RawPeer(a, on: loop)
             // Linux otherwise grows this buffer as timing suggests, up to tcp_rmem's limit, which may be 32 MiB.
-            raw.connection.set(SO_RCVBUF, level: SOL_SOCKET, to: 1 << 20)
+            raw.connection.setSocketOption(SO_RCVBUF, level: SOL_SOCKET, to: 1 << 20)
             _ = try await raw.greet(a)
             let id = RawPeer.hello(to: a).from
             let total = 256

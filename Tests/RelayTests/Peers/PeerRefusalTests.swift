@@ -241,7 +241,7 @@ struct PeerRefusalTests {
             // Once it is put right a repeated greeting says so, both ways.
             ahead.connection.write(Wire.encode(RawPeer.hello(to: a)))
             try await until("it is known") { abs(a.peers.status.first?.clockOffset?.inSeconds ?? 99) < 5 }
-            a.peers.refreshNow()
+            a.peers.sendHelloToAllPeers()
             guard case .hello(let again)? = try await ahead.next() else { throw TestFailure("no greeting") }
             #expect(again.from == a.id && again.refusal.isEmpty)
             ahead.connection.close()
@@ -337,7 +337,7 @@ struct PeerRefusalTests {
                 try await throwAt(a, on: loop, (0..<2000).map { _ in UInt8.random(in: 0...255, using: &random) })
             }
             #expect(a.meets(b) && b.meets(a))
-            #expect(a.peers.ungreetedCount == 0)
+            #expect(a.peers.handshakingCount == 0)
             a.peers.stop()
             b.peers.stop()
         }
@@ -383,10 +383,10 @@ struct PeerRefusalTests {
     @Test("connections that say nothing make room for those that do")
     func halfOpen() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.maximumUngreeted = 4 }
+            let a = try TestPeers("a", on: loop) { $0.limits.maximumHandshaking = 4 }
             var silent: [Connection] = []
             for _ in 0..<10 { silent.append(try await .connect(to: a.target, on: loop, deadline: soon())) }
-            try await until("all are accepted") { a.peers.ungreetedCount == 4 }
+            try await until("all are accepted") { a.peers.handshakingCount == 4 }
             for connection in silent.prefix(6) {
                 await #expect(throws: ConnectionError.self) {
                     while try await connection.readMore(deadline: soon()) {}

@@ -49,7 +49,7 @@ final class TestPeers {
         switch event {
         case .greeted(let peer, let incarnation): happened.append("greeted \(peer) \(incarnation)")
         case .disconnected(let peer, let end): happened.append("disconnected \(peer) \(end)")
-        case .knocked(let peer, let result): happened.append("knocked \(peer) \(result)")
+        case .portProbed(let peer, let result): happened.append("knocked \(peer) \(result)")
         case .received(let message, _, _): received.append(message)
         case .versionActive(let version):
             happened.append("version \(version)")
@@ -58,7 +58,7 @@ final class TestPeers {
         }
     }
 
-    var address: String { peers.advertised }
+    var address: String { peers.advertisedAddress }
     var target: SocketAddress { peers.boundAddress ?? loopback }
     func status(of other: TestPeers) -> PeerStatus? { peers.status.first { $0.id == other.id } }
 
@@ -126,9 +126,9 @@ let everyMessage: [Message] = {
     let request = ClaimRequest(
         sentAt: Instant(nanoseconds: 5), items: [.init(journal: journal, epoch: 4, lease: .seconds(2))])
     return [
-        .pulse(Pulse(sentAt: Instant(nanoseconds: 1), digest: [digest], renewals: [item])),
+        .pulse(Heartbeat(sentAt: Instant(nanoseconds: 1), digest: [digest], renewals: [item])),
         .pulseReply(
-            PulseReply(
+            HeartbeatReply(
                 sentAt: Instant(nanoseconds: 2), digest: [digest], deltas: [], renewed: [item],
                 lost: [.init(journal: journal, epoch: 1, promised: 2)])),
         append(200),
@@ -136,14 +136,14 @@ let everyMessage: [Message] = {
         .mismatch(Mismatch(journal: journal, epoch: 1, end: 2, hint: 3, hintEpoch: 4)),
         .fenced(Fenced(journal: journal, epoch: 1, promised: 2)),
         .buried(journal), .probe(request), .claim(request),
-        .claimAnswers(ClaimAnswers(sentAt: Instant(nanoseconds: 3), items: [.would(offer), .buried(journal)])),
+        .claimAnswers(ClaimAnswers(sentAt: Instant(nanoseconds: 3), items: [.wouldGrant(offer), .buried(journal)])),
         .fetch(Fetch(journal: journal, epoch: 1, previousOffset: 2, previousEpoch: 3)),
         .fetched(
             Fetched(journal: journal, epoch: 1, offset: 2, lastEpoch: 3, end: 4, isWhole: true, bytes: [5, 6, 7])),
         .release([item, item]), .bury(journal, [a]),
         .lateOutcome(LateOutcome(journal: journal, epoch: 1, message: MessageID(.zero), recipient: 2, outcome: [3])),
-        .ask(Ask(id: ULID(high: 1, low: 1), timeout: .seconds(5), what: [1])),
-        .answer(Answer(id: ULID(high: 1, low: 1), part: 2, hasMore: true, what: [])),
+        .ask(Ask(id: ULID(high: 1, low: 1), timeout: .seconds(5), payload: [1])),
+        .answer(Answer(id: ULID(high: 1, low: 1), part: 2, hasMore: true, payload: [])),
         .notHere,
     ]
 }()

@@ -91,7 +91,7 @@ struct BalancerTests {
             let client = try await TestClient(address, on: loop)
             #expect(try await client.ask("EHLO client.test").hasPrefix("421 4.3.5 "))
             await #expect(throws: ConnectionError.self) { try await client.line() }
-            try await until("both are gone") { await runner.handle.smtpConnections() == 0 }
+            try await until("both are gone") { await runner.handle.smtpConnectionCount() == 0 }
         }
         let refusals = log.filter { $0.contains(" refused ") }
         #expect(refusals.count == 1)

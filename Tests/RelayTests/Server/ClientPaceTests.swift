@@ -15,7 +15,7 @@ struct ClientPaceTests {
         var pace = pace
         var now = start
         while now - start < .days(1) {
-            let deadline = pace.wait(from: now)
+            let deadline = pace.beginWait(from: now)
             guard now + pause < deadline else { return deadline - start }
             now = now + pause
             pace.recordBytes(bytes, at: now)
@@ -33,7 +33,7 @@ struct ClientPaceTests {
     func endlessContent() {
         var pace = atContent
         pace.recordBytes(10 << 40, at: start)
-        #expect(pace.wait(from: start) == start + ClientPace.blockTimeout)
+        #expect(pace.beginWait(from: start) == start + ClientPace.blockTimeout)
     }
 
     @Test("a command has five minutes as a whole, however it trickles in (RFC 5321 §4.5.3.2.7)")
@@ -54,7 +54,7 @@ struct ClientPaceTests {
         var pace = atContent
         for minute in 0..<60 {
             let now = start + .minutes(Int64(minute))
-            #expect(pace.wait(from: now) - now > .seconds(100))
+            #expect(pace.beginWait(from: now) - now > .seconds(100))
             pace.recordBytes(1, at: now + .seconds(1))
         }
     }
@@ -62,11 +62,11 @@ struct ClientPaceTests {
     @Test("when places run out, ten seconds are enough for those who only sit there")
     func crowd() {
         var pace = ClientPace()
-        _ = pace.wait(from: start)
-        #expect(!pace.isTooSlowForCrowd(at: start + .seconds(10)))
-        #expect(pace.isTooSlowForCrowd(at: start + .seconds(11)))
+        _ = pace.beginWait(from: start)
+        #expect(!pace.exceedsOverloadTimeout(at: start + .seconds(10)))
+        #expect(pace.exceedsOverloadTimeout(at: start + .seconds(11)))
         pace.recordBytes(5, at: start + .seconds(12))
-        #expect(!pace.isTooSlowForCrowd(at: start + .seconds(60)), "it is not waited for")
+        #expect(!pace.exceedsOverloadTimeout(at: start + .seconds(60)), "it is not waited for")
     }
 
     @Test("slips cost nothing, then each error twice as long as the one before")
@@ -86,6 +86,6 @@ struct GuestTests {
             ("2001:db8:1:2::1", "2001:db8:1:2::/64"), ("::1", "::/64"), ("fe80::1%1", "fe80::/64"),
         ])
     func network(_ address: String, _ network: String) throws {
-        #expect(try #require(IPAddress(address)).network == network)
+        #expect(try #require(IPAddress(address)).rateLimitKey == network)
     }
 }

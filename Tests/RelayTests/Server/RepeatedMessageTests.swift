@@ -16,7 +16,7 @@ struct RepeatedMessageTests {
     /// What a session makes of a message that comes in these pieces, all but the last of them before its end.
     private func recognised(_ pieces: [String], key: String = "Idempotency-Key") -> (Fingerprint?, String) {
         let field = Array(key.lowercased().utf8)
-        var recognition = Recognition(keyField: field, removing: [field, Array("bcc".utf8)])
+        var recognition = MessageFingerprinter(idempotencyHeaderName: field, removing: [field, Array("bcc".utf8)])
         var collector = ContentCollector(maximumSize: 1 << 20, headerFields: [field])
         var whole: [UInt8] = []
         let envelope = Envelope(reversePath: nil, recipients: [Address(parsed: Array("b@example.net".utf8))])

@@ -17,7 +17,7 @@ struct RequestedMailTests {
     private static let text = "From: a@example.com\r\nBcc: secret@example.net\r\nSubject: x\r\n\r\nHello\r\n"
 
     private func mail(
-        _ identity: RequestedMail.Identity, senders: [String] = ["example.com"], to: [String] = ["b@example.net"],
+        _ identity: RequestedMail.RetryIdentity, senders: [String] = ["example.com"], to: [String] = ["b@example.net"],
         text: String = RequestedMailTests.text, messagesPerHour: Int? = nil
     ) -> RequestedMail {
         let ann = Address(parsed: Array("a@example.com".utf8))

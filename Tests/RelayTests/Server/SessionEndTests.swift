@@ -78,7 +78,7 @@ struct SessionEndTests {
             #expect(try await busy.reply().hasPrefix("250 "))
             #expect(try await busy.reply().hasPrefix("421 4.3.2 "))
             busy.connection.close()
-            try await until("the sessions have ended") { await runner.handle.smtpConnections() == 0 }
+            try await until("the sessions have ended") { await runner.handle.smtpConnectionCount() == 0 }
             let failure = await runner.handle.onLoop { () -> ListenError? in
                 do throws(ListenError) {
                     try server.resume()
@@ -100,14 +100,14 @@ struct SessionEndTests {
     func endingAtChecks() async throws {
         try await withNode { loop, address, runner, _ in
             let server = runner.handle.server
-            await runner.handle.onLoop { server.drain(to: .noticed) }
+            await runner.handle.onLoop { server.drain(to: .noticedByBalancers) }
             let client = try await TestClient(address, on: loop)
             try await client.begin()
             for command in ["NOOP", "RSET"] {
                 #expect(try await client.send(body).hasPrefix("250 "))
                 #expect(try await client.ask(command).hasPrefix("250 "))
             }
-            await runner.handle.onLoop { server.drain(to: .endingAtChecks) }
+            await runner.handle.onLoop { server.drain(to: .endingAtNoopOrReset) }
             #expect(try await client.ask("MAIL FROM:<@@>").hasPrefix("5"))
             #expect(try await client.ask("RSET").hasPrefix("250 "))
             #expect(try await client.send(body).hasPrefix("250 "))

@@ -65,7 +65,7 @@ struct SessionTests {
             for _ in 0..<20_000 { client.connection.write(line) }
             try await client.connection.flush(until: .empty, deadline: soon())
             client.connection.close()
-            try await until("its session ended") { await runner.handle.smtpConnections() == 0 }
+            try await until("its session ended") { await runner.handle.smtpConnectionCount() == 0 }
             let next = try await TestClient(address, on: loop)
             try await next.begin()
             #expect(try await next.send(line).hasPrefix("250 "))

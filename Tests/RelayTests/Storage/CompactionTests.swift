@@ -83,7 +83,7 @@ struct CompactionTests {
     /// Keeps the background thread busy until the job is stored.
     private func whileCompacting(_ sample: Sample, on disk: TestDisk, _ job: DiskThread.Job) async throws {
         let gate = Mailbox<Void>()
-        disk.thread.helpers.background.begin {
+        disk.thread.helpers.background.enqueue {
             var batch: [Void] = []
             while gate.receive(into: &batch, within: 1) {}
         }
@@ -114,7 +114,7 @@ struct CompactionTests {
     func truncatedMeanwhile() async throws {
         let disk = try TestDisk()
         let sample = Sample()
-        try await whileCompacting(sample, on: disk, .request(.cut(sample.journal, to: 0, DiskMark(2))))
+        try await whileCompacting(sample, on: disk, .request(.truncate(sample.journal, to: 0, DiskMark(2))))
         #expect(try await compacted(on: disk) == 0)
         #expect(try sample.found(on: disk) == ([], 0))
         disk.thread.stop()
@@ -127,7 +127,7 @@ struct CompactionTests {
         sample.start(on: disk)
         _ = try await compacted(on: disk)
         let end = sample.offsets[frame]
-        disk.thread.enqueue(.request(.cut(sample.journal, to: end, DiskMark(2))))
+        disk.thread.enqueue(.request(.truncate(sample.journal, to: end, DiskMark(2))))
         disk.thread.enqueue(
             .request(.write(sample.journal, offset: end, Array(sample.bytes[Int(end)...]), DiskMark(3))))
         disk.thread.stop()
@@ -176,7 +176,7 @@ struct CompactionTests {
                 await runner.handle.compactJournals()
                 return await !runner.handle.isCompactionPending() && !isStored()
             }
-            #expect(await runner.handle.trace(id)?.delivered == 1)
+            #expect(await runner.handle.trace(id)?.deliveredCount == 1)
             let next = try #require(try await accept(by: address).first)
             try await until("the next is delivered") { await runner.handle.trace(next)?.isFinished == true }
         }

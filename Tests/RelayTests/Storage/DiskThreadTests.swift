@@ -97,7 +97,7 @@ struct DiskThreadTests {
         var jobs: [DiskThread.Job] = [
             .request(.write(journal, offset: 0, [1, 2, 3, 4], DiskMark(1))),
             .request(.write(other, offset: 0, [7], DiskMark(1))),
-            .request(.storePromise(journal, promise, DiskMark(2))), .request(.cut(journal, to: 2, DiskMark(3))),
+            .request(.storePromise(journal, promise, DiskMark(2))), .request(.truncate(journal, to: 2, DiskMark(3))),
             .request(.write(other, offset: 1, [8], DiskMark(2))),
             .request(.write(journal, offset: 2, [9], DiskMark(4))), .request(.read(request)),
         ]
@@ -201,7 +201,7 @@ struct DiskThreadTests {
     @Test("sets journals aside, keeps the newest records, and drops the mark of a copy that is whole again")
     func smallFiles() async throws {
         var ledger = Ledger()
-        ledger.damaged = [other]
+        ledger.damagedJournals = [other]
         let disk = try TestDisk(ledger: ledger)
         let promise = Promise(epoch: 3, owner: disk.directory.replica, lease: .seconds(2))
         var jobs: [DiskThread.Job] = [
@@ -209,8 +209,8 @@ struct DiskThreadTests {
             .request(.write(journal, offset: 0, [1], DiskMark(2))),
             .request(.setAside(journal)), .request(.storeRecords([1], at: 0, version: 1)),
             .request(.storeRecords([2], at: 0, version: 2)),
-            .request(.whole(other)),
-            .storeAcquainted([Acquaintance(disk.directory.replica, address: "x:1")]),
+            .request(.clearDamagedMark(other)),
+            .storeKnownPeers([KnownPeer(disk.directory.replica, address: "x:1")]),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("the records are stored") { $0.recordsStored == [2] }
@@ -301,7 +301,7 @@ final class TestDisk: Sendable {
         directory = try DataDirectory(path: path ?? temporary.path + "/data", cluster: "mail", node: "a")
         let box = Box()
         thread = DiskThread(
-            directory: directory, ledger: ledger, files: JournalFiles(), chunk: 1 << 20,
+            directory: directory, ledger: ledger, files: JournalFiles(), zeroFillChunkSize: 1 << 20,
             helpers: DiskThread.Helpers(
                 reader: WorkThread("reader"), background: WorkThread("background"),
                 saveTraces: { journal, _ in box.keep.withLock { $0 }?(journal) },

@@ -83,7 +83,7 @@ struct DataDirectoryTests {
         #expect(damaged?.description.contains("move \(temporary.path) away") == true)
         try FileManager.default.removeItem(atPath: path)
         let missing = #expect(throws: DataDirectoryError.self) { try directory.loadLedger() }
-        #expect(missing?.isConfiguration == true)
+        #expect(missing?.isConfigurationError == true)
     }
 }
 
@@ -100,7 +100,7 @@ struct LedgerTests {
                 epoch: UInt64(index), owner: a, lease: .seconds(2))
         }
         ledger.tombstones[JournalID(ULID(high: 9 << 20, low: 3))] = [a, b]
-        ledger.damaged = [JournalID(ULID(high: 1 << 20, low: 3))]
+        ledger.damagedJournals = [JournalID(ULID(high: 1 << 20, low: 3))]
         return ledger
     }
 
@@ -121,10 +121,10 @@ struct LedgerTests {
     @Test("acquaintances come back with address and incarnation, and damaged ones are not believed")
     func acquaintances() {
         let disk = ReplicaID(node: "b", disk: DiskID(ULID(high: 3, low: 4)))
-        let all = [Acquaintance(disk, address: "10.0.0.2:7400", incarnation: 77)]
-        var bytes = Acquaintance.encode(all)
-        #expect(Acquaintance.decode(bytes) == all)
+        let all = [KnownPeer(disk, address: "10.0.0.2:7400", incarnation: 77)]
+        var bytes = KnownPeer.encode(all)
+        #expect(KnownPeer.decode(bytes) == all)
         bytes[9] ^= 1
-        #expect(Acquaintance.decode(bytes) == nil)
+        #expect(KnownPeer.decode(bytes) == nil)
     }
 }

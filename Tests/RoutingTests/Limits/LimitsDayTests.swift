@@ -119,7 +119,7 @@ struct LimitsDayTests {
         for name in simulation.names { simulation.endless[name] = [0] }
         simulation.run(.seconds(60))
         #expect(simulation.sent.count <= 800 && simulation.sent.count >= 760, "\(simulation.sent.count)")
-        let use = simulation.limits(of: "a")?.used(upstream: 0, at: .init(nanoseconds: 0)).first {
+        let use = simulation.limits(of: "a")?.limitUses(upstream: 0, at: .init(nanoseconds: 0)).first {
             $0.name == "warm-up"
         }
         #expect(use?.limit == 800)

@@ -40,9 +40,9 @@ struct LimitsPaceTests {
         var simulation = Self.simulation(.max, seed: 4)
         simulation.run(.seconds(20))
         simulation.withLimits(of: "b") { limits, now in
-            limits.rateLimited(upstream: 0, provider: nil, at: now.instant)
+            limits.recordRateLimitReply(upstream: 0, provider: nil, at: now.instant)
             // Nearly simultaneous rate-limit replies count as one.
-            limits.rateLimited(upstream: 0, provider: nil, at: now.instant + .milliseconds(100))
+            limits.recordRateLimitReply(upstream: 0, provider: nil, at: now.instant + .milliseconds(100))
         }
         let slowed = simulation.time
         simulation.run(.seconds(120))
@@ -57,9 +57,9 @@ struct LimitsPaceTests {
         var limits = Limits(upstreams: [LimitsClusterTests.upstream(rates: ["200/s"])], me: "a")
         let now = Instant(nanoseconds: 1_000_000_000_000)
         _ = limits.reserve(upstream: 0, provider: provider ?? .other, recipients: 1, at: now)
-        limits.rateLimited(upstream: 0, provider: provider, at: now)
-        #expect(limits.used(upstream: 0, at: now).contains { $0.name.hasPrefix("pace") })
-        #expect(limits.adjustable(upstream: 0, at: now).map(\.name) == ["recipients/s"])
+        limits.recordRateLimitReply(upstream: 0, provider: provider, at: now)
+        #expect(limits.limitUses(upstream: 0, at: now).contains { $0.name.hasPrefix("pace") })
+        #expect(limits.adjustableLimits(upstream: 0, at: now).map(\.name) == ["recipients/s"])
     }
 
     @Test("a pair's pace leaves other providers alone, and never falls below one in five seconds")
@@ -70,7 +70,7 @@ struct LimitsPaceTests {
         for second in 0..<60 {
             let now = start + .seconds(Int64(second) * 2)
             _ = limits.reserve(upstream: 0, provider: google, recipients: 1, at: now)
-            limits.rateLimited(upstream: 0, provider: google, at: now)
+            limits.recordRateLimitReply(upstream: 0, provider: google, at: now)
         }
         let now = start + .seconds(200)
         #expect(limits.reserve(upstream: 0, provider: google, recipients: 1, at: now) == .granted)

@@ -17,7 +17,7 @@ struct LimitsReconfiguringTests {
 
     private func router(_ upstreams: [Upstream]) -> Router {
         var router = Router(upstreams: upstreams, routes: [], bounceUpstreams: [], me: "a")
-        router.limits.nodes(alive: ["a"], known: 1, at: Self.start.instant)
+        router.limits.updateNodes(alive: ["a"], known: 1, at: Self.start.instant)
         _ = router.limits.recordsToWrite(at: Self.start)
         return router
     }
@@ -82,7 +82,7 @@ struct LimitsReconfiguringTests {
         for minutes in 1...200 {
             var route = Route(upstreams: ["one"])
             (route.sizeOver, route.retry) = (.kibibytes(5), [.minutes(Int64(minutes))])
-            #expect(router.canTake(upstreams: [upstream("one")], routes: [route]))
+            #expect(router.canReconfigure(upstreams: [upstream("one")], routes: [route]))
             router.reconfigure(
                 upstreams: [upstream("one")], routes: [route], bounceUpstreams: [], at: Self.start.instant)
             #expect(router.marks(for: RouteFacts(size: 6000)) == 1)
@@ -93,12 +93,12 @@ struct LimitsReconfiguringTests {
     func paced() {
         var router = router([upstream("one")])
         _ = granted(&router, 0, of: 5)
-        router.limits.rateLimited(upstream: 0, provider: nil, at: Self.start.instant)
-        let before = router.limits.used(upstream: 0, at: Self.start.instant)
+        router.limits.recordRateLimitReply(upstream: 0, provider: nil, at: Self.start.instant)
+        let before = router.limits.limitUses(upstream: 0, at: Self.start.instant)
         router.reconfigure(
             upstreams: [upstream("one"), upstream("two")], routes: [], bounceUpstreams: [], at: Self.start.instant)
-        #expect(router.limits.hasPaces)
-        #expect(router.limits.used(upstream: 0, at: Self.start.instant) == before)
+        #expect(router.limits.hasThrottles)
+        #expect(router.limits.limitUses(upstream: 0, at: Self.start.instant) == before)
     }
 
     @Test("trust and money spent stay with an upstream's name")
@@ -106,7 +106,7 @@ struct LimitsReconfiguringTests {
         var paid = upstream("one")
         paid.price = Price(each: 0.001)
         var router = router([paid, upstream("two")])
-        router.cost.sent(upstream: 0, recipients: 1000, at: Self.start)
+        router.cost.recordSent(upstream: 0, recipients: 1000, at: Self.start)
         for _ in 0..<30 {
             router.monitor.reputation.record(
                 .refused, upstream: 0, provider: .other, reply: "550 no", fromFeedback: false, at: Self.start.instant)

@@ -84,7 +84,7 @@ struct LimitsRollingTests {
         #expect(!isExhausted(priority: -1))
         router.reconfigure(upstreams: upstreams("100/24h"), routes: [], bounceUpstreams: [], at: now.instant)
         #expect(isExhausted(priority: -1) && !isExhausted(recipients: 5) && isExhausted(recipients: 6))
-        let use = router.limits.used(upstream: 0, at: now.instant).last
+        let use = router.limits.limitUses(upstream: 0, at: now.instant).last
         #expect(use == LimitUse(name: "recipients/24h", limit: 100, used: 95))
         router.limits.recordChanged(key: key, value: [100], at: now)
         #expect(isExhausted() && router.limits.isRollingQuotaSpent(upstream: 0, provider: .other))

@@ -102,7 +102,7 @@ struct LimitsSimulation {
 
     mutating func start(_ name: String) {
         incarnation += 1
-        let limits = Limits(upstreams: upstreams, me: name, start: incarnation)
+        let limits = Limits(upstreams: upstreams, me: name, processStartOrder: incarnation)
         let machine = Machine(
             limits: limits, clockOffset: Int64(random.fraction() * 1e12),
             wallOffset: Int64(random.fraction() * 400) - 200,
@@ -111,7 +111,7 @@ struct LimitsSimulation {
         machine.heard[name] = Known(incarnation: incarnation, version: 1, movedAt: time)
         let now = Self.now(time, wallStart, machine)
         machine.limits.configure(heartbeat: machine.limits.heartbeat, quorum: quorum)
-        machine.limits.nodes(alive: [name], known: names.count, at: now.instant)
+        machine.limits.updateNodes(alive: [name], known: names.count, at: now.instant)
         for (key, value) in records.sorted(by: { $0.key < $1.key }) {
             machine.limits.recordChanged(key: key, value: value, at: now)
         }
@@ -214,7 +214,7 @@ struct LimitsSimulation {
         let alive = machine.heard.filter {
             $0.key == name || (time - $0.value.movedAt < Self.lease && !machine.provedDead.contains($0.key))
         }.keys.sorted()
-        machines[name]?.limits.nodes(
+        machines[name]?.limits.updateNodes(
             alive: alive, known: names.count, at: Self.now(time, wallStart, machine).instant)
     }
 
@@ -253,7 +253,7 @@ struct LimitsSimulation {
         machine.nextHeartbeat = time + Self.pulse
         for upstream in upstreams.indices {
             let waiting = endless[name]?.contains(upstream) == true ? 10_000 : due[name]?[upstream] ?? 0
-            machine.limits.demand(upstream: upstream, provider: provider, due: waiting)
+            machine.limits.recordDemand(upstream: upstream, provider: provider, due: waiting)
         }
         for (key, value) in machine.limits.publish(at: now) { machine.heard[name]?.records[key] = value }
         machine.heard[name]?.version += 1
@@ -277,11 +277,11 @@ struct LimitsSimulation {
             if !isEndless { due[name]?[upstream]? -= recipients }
             sent.append(Sent(at: time, node: name, upstream: upstream, recipients: recipients))
             if let isTooFast, isTooFast(sent, time) {
-                machines[name]?.limits.rateLimited(upstream: upstream, provider: nil, at: now.instant)
+                machines[name]?.limits.recordRateLimitReply(upstream: upstream, provider: nil, at: now.instant)
             } else {
-                machines[name]?.limits.succeeded(upstream: upstream, provider: provider, at: now.instant)
+                machines[name]?.limits.recordSuccess(upstream: upstream, provider: provider, at: now.instant)
             }
-            machines[name]?.limits.finished(upstream: upstream, provider: provider, at: now.instant)
+            machines[name]?.limits.finishTransaction(upstream: upstream, provider: provider, at: now.instant)
         }
     }
 

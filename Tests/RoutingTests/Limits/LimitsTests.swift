@@ -39,7 +39,7 @@ struct LimitsTests {
         #expect(Self.burst(&limits) == 10_000)
         #expect(limits.headroom(upstream: 0, provider: .other, at: Self.start) == 1)
         #expect(limits.connections(upstream: 0, at: Self.start) == 20)
-        #expect(limits.used(upstream: 0, at: Self.start).map(\.name) == ["connections"])
+        #expect(limits.limitUses(upstream: 0, at: Self.start).map(\.name) == ["connections"])
         #expect(limits.publish(at: Self.now()).isEmpty)
     }
 
@@ -80,7 +80,7 @@ struct LimitsTests {
         #expect(Self.burst(&limits, Self.google) == 1)
         for _ in 0..<1000 { _ = limits.reserve(upstream: 0, provider: Self.google, recipients: 1, at: Self.start) }
         #expect(Self.burst(&limits) == 99)
-        #expect(limits.used(upstream: 0, at: Self.start).map(\.name).contains("recipients/s@google"))
+        #expect(limits.limitUses(upstream: 0, at: Self.start).map(\.name).contains("recipients/s@google"))
     }
 
     @Test("`*` holds for each provider by itself, a name for itself")
@@ -107,7 +107,7 @@ struct LimitsTests {
         var limits = Limits(upstreams: [upstream], me: "a", providers: ["google": Self.google])
         #expect(Self.burst(&limits, Self.google) == 3)
         #expect(limits.headroom(upstream: 0, provider: Self.google, at: Self.start) == 0)
-        limits.finished(upstream: 0, provider: Self.google, at: Self.start)
+        limits.finishTransaction(upstream: 0, provider: Self.google, at: Self.start)
         limits.giveBack(upstream: 0, provider: Self.google, recipients: 1, at: Self.start)
         #expect(Self.burst(&limits, Self.google) == 2)
     }
@@ -120,7 +120,7 @@ struct LimitsTests {
         for index in upstreams.indices { upstreams[index].account = "shared" }
         var limits = Limits(upstreams: upstreams, me: "a")
         #expect(limits.connections(upstream: 0, at: Self.start) == 4)
-        limits.demand(upstream: 1, provider: .other, due: 1)
+        limits.recordDemand(upstream: 1, provider: .other, due: 1)
         _ = limits.publish(at: Self.now())
         #expect(limits.connections(upstream: 0, at: Self.start) == 3)
         limits.connectionsChanged(upstream: 0, open: 3, at: Self.start)
@@ -137,7 +137,7 @@ struct LimitsTests {
         }
         let half = limits.headroom(upstream: 0, provider: .other, at: time)
         #expect(half > 0.4 && half < 0.6, "\(half)")
-        let use = limits.used(upstream: 0, at: time).first { $0.name == "recipients/s" }
+        let use = limits.limitUses(upstream: 0, at: time).first { $0.name == "recipients/s" }
         #expect(use?.limit == 100)
         #expect(abs((use?.used ?? 0) - 50) < 5)
     }
@@ -149,15 +149,15 @@ struct LimitsTests {
         upstream.perProvider = [
             "*": ProviderLimits(rates: [Rate(text: "9/s")].compactMap { $0 }, maximumConnections: 2)
         ]
-        var limits = Limits(upstreams: [upstream], me: "a", start: 1)
-        var honest = Limits(upstreams: [upstream], me: "b", start: 2)
+        var limits = Limits(upstreams: [upstream], me: "a", processStartOrder: 1)
+        var honest = Limits(upstreams: [upstream], me: "b", processStartOrder: 2)
         for one in ["a", "b"] {
-            if one == "a" { limits.nodes(alive: ["a", "b"], known: 3, at: Self.start) }
-            honest.nodes(alive: ["a", "b"], known: 3, at: Self.start)
+            if one == "a" { limits.updateNodes(alive: ["a", "b"], known: 3, at: Self.start) }
+            honest.updateNodes(alive: ["a", "b"], known: 3, at: Self.start)
         }
         for round in 0..<400 {
             let now = Self.now(.milliseconds(Int64(round) * 50))
-            honest.demand(upstream: 0, provider: ProviderID(number: UInt16(round % 9)), due: round)
+            honest.recordDemand(upstream: 0, provider: ProviderID(number: UInt16(round % 9)), due: round)
             var records = honest.publish(at: now)
             for record in limits.publish(at: now) {
                 honest.absorb(from: "a", key: record.key, value: record.value, at: now)
@@ -180,10 +180,10 @@ struct LimitsTests {
                 upstream: 0, provider: ProviderID(number: UInt16(truncatingIfNeeded: random.next())), recipients: 1,
                 at: now.instant)
             _ = limits.recordsToWrite(at: now)
-            _ = limits.used(upstream: 0, at: now.instant)
+            _ = limits.limitUses(upstream: 0, at: now.instant)
         }
         // As the only node again, it has the whole limit.
-        limits.nodes(alive: ["a"], known: 1, at: Self.start + .seconds(30))
+        limits.updateNodes(alive: ["a"], known: 1, at: Self.start + .seconds(30))
         #expect(limits.connections(upstream: 0, at: Self.start + .seconds(30)) == 20)
     }
 
@@ -194,15 +194,15 @@ struct LimitsTests {
             upstream.perProvider = ["*": ProviderLimits(rates: [Rate(text: "9/s")].compactMap { $0 })]
             return upstream
         }
-        var limits = Limits(upstreams: upstreams, me: "a", start: 1)
-        var other = Limits(upstreams: upstreams, me: "b", start: 2)
+        var limits = Limits(upstreams: upstreams, me: "a", processStartOrder: 1)
+        var other = Limits(upstreams: upstreams, me: "b", processStartOrder: 2)
         for round in 0..<40 {
             let now = Self.now(.milliseconds(Int64(round) * 250))
-            limits.nodes(alive: ["a", "b"], known: 3, at: now.instant)
-            other.nodes(alive: ["a", "b"], known: 3, at: now.instant)
+            limits.updateNodes(alive: ["a", "b"], known: 3, at: now.instant)
+            other.updateNodes(alive: ["a", "b"], known: 3, at: now.instant)
             for upstream in 0..<30 {
                 for provider in 0..<UInt16(50) {
-                    limits.demand(upstream: upstream, provider: ProviderID(number: provider), due: 5)
+                    limits.recordDemand(upstream: upstream, provider: ProviderID(number: provider), due: 5)
                 }
             }
             for record in other.publish(at: now) {
@@ -254,7 +254,7 @@ struct ApportionmentTests {
     @Test("turns are short enough that nobody waits five seconds, half a second a hand-over")
     func turns() {
         for (total, wanting) in [(1, 2), (1, 3), (2, 3), (3, 5), (1, 5), (4, 5)] {
-            let turn = LimitCoordinator.turn(of: total, among: wanting)
+            let turn = LimitCoordinator.turnDuration(of: total, among: wanting)
             let rounds = (wanting + total - 1) / total
             let wait = turn * (rounds - 1) + .milliseconds(500) * rounds
             #expect(wait <= .seconds(5), "\(total) among \(wanting): \(wait.short)")

@@ -56,7 +56,7 @@ struct ProvidersTests {
         #expect(providers.provider(of: "used.example") == google)
         #expect(providers.provider(of: "0.example") == .other)
         #expect(providers.provider(of: "299999.example") == google)
-        #expect(providers.learntDomains == Providers.maximumLearntDomains)
+        #expect(providers.learntDomainCount == Providers.maximumLearntDomains)
     }
 
     @Test("names have numbers, up to their number; beyond it, and for names too long, there is other")

@@ -96,7 +96,7 @@ struct ReplyRuleTests {
             named: "/etc/my.tsv")
         let odd = own.classify(code: 550, enhanced: "", text: text, provider: "odd", stage: nil)
         #expect(odd.replyClass == .policyBlock)
-        #expect(odd.against == .nothing)
+        #expect(odd.attribution == .nothing)
         #expect(odd.rule == "/etc/my.tsv:2: user unknown")
         #expect(own.classify(550, text).replyClass == .badRecipient)
         #expect(own.classify(550, "gnome unknown").replyClass == .badRecipient)
@@ -136,9 +136,9 @@ struct ReplyRuleTests {
         let greylisted = Reply(451, 4, 7, 1, "Greylisted,\nplease try again in 300 seconds")
         let answer = ReplyClassifier.standard.classify(greylisted, at: .rcpt, provider: nil)
         #expect(answer.replyClass == .greylisted)
-        #expect(answer.against == .nothing)
+        #expect(answer.attribution == .nothing)
         let relay = Reply(554, 5, 7, 1, "Relay access denied")
-        #expect(ReplyClassifier.standard.classify(relay, at: .rcpt, provider: "google").against == .access)
+        #expect(ReplyClassifier.standard.classify(relay, at: .rcpt, provider: "google").attribution == .access)
         for byte: UInt8 in [0x00, 0x20, 0x2e, 0x2f, 0x3a, 0x40, 0x61, 0x80, 0xc3, 0xe4, 0xff] {
             for length in [1, 3, 1023, 1024, 1025, 100_000] {
                 let rubbish = Reply(550, text: Array(repeating: byte, count: length))
@@ -154,8 +154,8 @@ struct ReplyRuleTests {
 
     @Test("successes are never taken for refusals")
     func successes() {
-        #expect(ReplyClassifier.standard.classify(250, "2.0.0 Ok: queued as 4XyZ1, not spam").against == .nothing)
-        #expect(ReplyClassifier.standard.classify(354, "End data with <CR><LF>.<CR><LF>").against == .nothing)
+        #expect(ReplyClassifier.standard.classify(250, "2.0.0 Ok: queued as 4XyZ1, not spam").attribution == .nothing)
+        #expect(ReplyClassifier.standard.classify(354, "End data with <CR><LF>.<CR><LF>").attribution == .nothing)
         #expect(ReplyClassifier.standard.classify(251, "will forward").replyClass == .acceptedWithWarning)
     }
 

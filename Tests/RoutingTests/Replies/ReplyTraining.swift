@@ -44,7 +44,7 @@ struct ReplyTraining {
         examples = samples.compactMap { sample in
             let expected = ReplyEvidence.classes.firstIndex { $0.rawValue == sample.expected }
             guard let expected else { return nil }
-            let text = classifier.text(
+            let text = classifier.tokenizedText(
                 code: sample.code, enhanced: sample.enhanced, text: sample.text, stage: sample.stage)
             var symbols: [Int] = []
             text.eachSymbol { if Int($0) < names.count, !names[Int($0)].isEmpty { symbols.append(Int($0)) } }
@@ -56,12 +56,12 @@ struct ReplyTraining {
 
     /// A table of all candidate words, without weights.
     private static func emptyTable(_ samples: [Sample], _ rules: String) throws -> String {
-        var reading = ReplyRuleReading()
+        var reading = ReplyRuleParser()
         try reading.readLists(rules, named: "")
         try reading.readRules(rules, named: "", areBuiltIn: true)
         var replies: [String: Int] = [:]
         for sample in samples {
-            let words = Set(ReplyRuleReading.canonicalWords(sample.text) + signs(sample))
+            let words = Set(ReplyRuleParser.canonicalWords(sample.text) + signs(sample))
             for word in words { replies[word, default: 0] += 1 }
         }
         let names = Set(reading.names).union(replies.filter { $0.value >= fewestReplies }.keys)

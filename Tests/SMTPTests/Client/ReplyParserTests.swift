@@ -86,10 +86,10 @@ struct ReplyParserTests {
         func line(_ count: Int) -> [UInt8] {
             Array("250 ".utf8) + [UInt8](repeating: 0x78, count: count - 4) + [0x0d, 0x0a]
         }
-        let longest = Self.parse(line(ReplyParser.maximumLine))
+        let longest = Self.parse(line(ReplyParser.maximumLineLength))
         #expect(longest.error == nil)
         #expect(longest.replies.first?.text.count == Reply.maximumText)
-        #expect(Self.parse(line(ReplyParser.maximumLine + 1)).error == .lineTooLong)
+        #expect(Self.parse(line(ReplyParser.maximumLineLength + 1)).error == .lineTooLong)
         // Without an end, it is not kept for ever.
         #expect(Self.parse([UInt8](repeating: 0x32, count: 100_000)).error == .lineTooLong)
         #expect(

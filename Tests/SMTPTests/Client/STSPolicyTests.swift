@@ -41,7 +41,7 @@ struct STSPolicyTests {
         ])
     func names(host: String, isNamed: Bool) {
         let policy = STSPolicy(mode: .enforce, hosts: ["mail.example.com", "*.example.net"], maximumAge: .seconds(60))
-        #expect(policy.names(host) == isNamed)
+        #expect(policy.permitsHost(host) == isNamed)
     }
 
     @Test(

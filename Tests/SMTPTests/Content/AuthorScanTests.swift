@@ -9,7 +9,7 @@ struct AuthorScanTests {
         var collector = ContentCollector(maximumSize: 10_000)
         var content: [UInt8] = []
         _ = Array("\(header)\r\n\r\nHello\r\n.\r\n".utf8).withUnsafeBytes { collector.feed($0, into: &content) }
-        return collector.result.author
+        return collector.result.authorHash
     }
 
     @Test(

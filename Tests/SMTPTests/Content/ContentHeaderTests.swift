@@ -68,7 +68,7 @@ struct ContentHeaderTests {
         let content = Array(
             "Subject: Grüße\r\n\taus\r\n  Köln \r\nMessage-ID: <x@y>\r\n..Odd: yes\r\n\r\nSubject: body\r\n".utf8)
         let header = HeaderSection(ofStuffed: content, limit: 1000)
-        #expect(!header.isCut)
+        #expect(!header.isTruncated)
         #expect(String(decoding: header.bytes, as: UTF8.self).hasSuffix("<x@y>\r\n.Odd: yes\r\n"))
         #expect(header.values(of: "subject") == ["Grüße\taus  Köln"])
         #expect(header.values(of: "message-id") == ["<x@y>"])
@@ -82,7 +82,7 @@ struct ContentHeaderTests {
             let header = HeaderSection(ofStuffed: content, limit: limit)
             let lines = limit < 6 ? 0 : limit < 12 ? 1 : limit < 18 ? 2 : 3
             #expect(header.bytes == Array(content[..<(lines * 6)]))
-            #expect(header.isCut == (limit < 20))
+            #expect(header.isTruncated == (limit < 20))
         }
         #expect(HeaderSection(ofStuffed: Array("no header\r\n".utf8), limit: 100).bytes.isEmpty)
         #expect(

@@ -48,7 +48,7 @@ struct AddressPathTests {
         #expect(address.domainKey == "example.net")
         let postmaster = try Address(path: "postmaster".utf8)
         #expect(postmaster.domain.isEmpty)
-        #expect(postmaster.at == 10)
+        #expect(postmaster.atSignPosition == 10)
     }
 
     @Test(
@@ -117,7 +117,7 @@ struct AddressPathTests {
     @Test("local part 64, domain 255, path 256 octets are the limits (§4.5.3.1.1 to §4.5.3.1.3)")
     func limits() throws {
         let local = String(repeating: "a", count: 64)
-        #expect(try Address(path: "<\(local)@example.net>".utf8).at == 64)
+        #expect(try Address(path: "<\(local)@example.net>".utf8).atSignPosition == 64)
         #expect(throws: PathError.localPartTooLong) { try Address(path: "<\(local)a@example.net>".utf8) }
         #expect(throws: PathError.localPartTooLong) { try Address(path: "<\"\(local.dropFirst())\"@example.net>".utf8) }
 

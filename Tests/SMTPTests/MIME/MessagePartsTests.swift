@@ -28,6 +28,6 @@ struct MessagePartsTests {
         let many = multipart("a") + String(repeating: "--a\n\nx\n", count: 100)
         #expect(contents(many).count == MessageParts.maximumParts)
         let empty = multipart("a") + (0..<1000).map { "--a\nContent-Type: multipart/x\($0)\n\n" }.joined()
-        #expect(MessageParts(Array(empty.utf8)).containers.count <= 256)
+        #expect(MessageParts(Array(empty.utf8)).multipartTypes.count <= 256)
     }
 }

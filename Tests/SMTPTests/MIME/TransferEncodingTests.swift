@@ -41,10 +41,10 @@ enum Reader {
 }
 
 private func encoded(
-    _ text: [UInt8], _ purpose: TransferEncoder.Purpose = .sevenBit, window: Int = TransferEncoder.defaultWindow,
+    _ text: [UInt8], _ purpose: TransferEncoder.Purpose = .sevenBit, window: Int = TransferEncoder.defaultLookaheadSize,
     step: Int = .max
 ) -> [UInt8] {
-    var encoder = TransferEncoder(purpose, window: window)
+    var encoder = TransferEncoder(purpose, lookaheadSize: window)
     var output: [UInt8] = []
     var rest = text[...]
     while !rest.isEmpty {

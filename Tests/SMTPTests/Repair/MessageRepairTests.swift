@@ -21,7 +21,7 @@ struct MessageRepairTests {
         RawMessage(pieceCount: message.count / size + 1) { Array(message.dropFirst($0 * size).prefix(size)) }
     }
 
-    private func summary(_ message: [UInt8], _ malformed: ContentCollector.Malformed) -> ContentSummary {
+    private func summary(_ message: [UInt8], _ malformed: ContentCollector.MalformedMailPolicy) -> ContentSummary {
         var collector = ContentCollector(maximumSize: .max, malformed: malformed)
         var content: [UInt8] = []
         message.withUnsafeBytes { collector.feed(chunk: $0, into: &content) }

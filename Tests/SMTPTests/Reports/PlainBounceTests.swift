@@ -33,8 +33,9 @@ struct PlainBounceTests {
     func recipients() throws {
         let report = try report(Self.twoFailures)
         let plain = try #require(report.plain)
-        #expect(plain.mentioned.map(\.address) == ["ann@example.net", "bob@example.net"].map { Array($0.utf8) })
-        #expect(plain.mentioned.map(\.code) == [550, nil])
+        #expect(
+            plain.mentionedRecipients.map(\.address) == ["ann@example.net", "bob@example.net"].map { Array($0.utf8) })
+        #expect(plain.mentionedRecipients.map(\.code) == [550, nil])
         #expect(plain.summary.status == EnhancedCode(5, 1, 1))
         #expect(plain.summary.text == Array("nobody here by that name".utf8))
         #expect(plain.quote.contains("More than 500") && !plain.quote.contains("private"))
@@ -44,8 +45,8 @@ struct PlainBounceTests {
     @Test("X-Failed-Recipients overrides the addresses in the text")
     func listed() throws {
         let plain = try report("X-Failed-Recipients: bob@example.net\n" + Self.twoFailures).plain
-        #expect(plain?.mentioned.map(\.address) == [Array("bob@example.net".utf8)])
-        #expect(plain?.mentioned.first?.code == nil)
+        #expect(plain?.mentionedRecipients.map(\.address) == [Array("bob@example.net".utf8)])
+        #expect(plain?.mentionedRecipients.first?.code == nil)
     }
 
     @Test(
@@ -104,7 +105,10 @@ struct PlainBounceTests {
             bytes[place] = UInt8(truncatingIfNeeded: random.next())
             guard let plain = ReceivedReport(message: bytes, hasNullSender: true)?.plain else { continue }
             #expect(plain.quote.utf8.count < PlainBounce.quoteLimit + 16)
-            #expect(plain.mentioned.allSatisfy { $0.text.count <= 1024 && (try? Address(path: $0.address)) != nil })
+            #expect(
+                plain.mentionedRecipients.allSatisfy {
+                    $0.text.count <= 1024 && (try? Address(path: $0.address)) != nil
+                })
         }
     }
 }

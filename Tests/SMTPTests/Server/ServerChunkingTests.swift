@@ -27,7 +27,7 @@ struct ServerChunkingTests {
         // 'the LAST chunk may be zero-length' (§2)
         #expect(dialogue.say("BDAT 0 LAST") == "take 0 last")
         dialogue.session.messageEnded(Reply(250, 2, 0, 0, "Ok"))
-        #expect(dialogue.session.messages == 1)
+        #expect(dialogue.session.acceptedMessageCount == 1)
         #expect(dialogue.say("MAIL FROM:<a@x.example>") == "250 2.1.0")
     }
 

@@ -19,11 +19,11 @@ struct ServerSessionTests {
         #expect(!dialogue.isIdle)
         dialogue.session.messageEnded(Reply(250, 2, 0, 0, "Ok"))
         #expect(dialogue.isIdle)
-        #expect(dialogue.session.messages == 1)
+        #expect(dialogue.session.acceptedMessageCount == 1)
         #expect(dialogue.say(all: "MAIL FROM:<>", "RCPT TO:<a@b>", "DATA") == ["250 2.1.0", "250 2.1.5", "354"])
         #expect(dialogue.lastEnvelope?.reversePath == nil)
         dialogue.session.messageEnded(Reply(451, 4, 3, 2, "no"))
-        #expect(dialogue.session.messages == 1)
+        #expect(dialogue.session.acceptedMessageCount == 1)
         #expect(dialogue.say("QUIT") == "221 2.0.0!")
     }
 

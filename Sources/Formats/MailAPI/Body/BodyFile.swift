@@ -16,7 +16,7 @@ struct BodyFile: Sendable {
 }
 
 struct BodyFileReader: Sendable {
-    private static let piece = 48 << 10
+    private static let chunkSize = 48 << 10
 
     private var reader: BodyTextReader
     private var decoder: Base64Decoder?
@@ -33,11 +33,11 @@ struct BodyFileReader: Sendable {
     mutating func read(into output: inout [UInt8]) -> Bool {
         guard !isAtEnd else { return false }
         guard decoder != nil else {
-            isAtEnd = !reader.read(BodyFileReader.piece, into: &output)
+            isAtEnd = !reader.read(BodyFileReader.chunkSize, into: &output)
             return !isAtEnd
         }
         var text: [UInt8] = []
-        if reader.read(BodyFileReader.piece, into: &text) {
+        if reader.read(BodyFileReader.chunkSize, into: &text) {
             decoder?.append(text, to: &output)
         } else {
             isAtEnd = true
@@ -51,12 +51,12 @@ struct BodyFileReader: Sendable {
 struct Base64Decoder: Sendable {
     private(set) var isMalformed = false
     /// The characters of an incomplete group of four.
-    private var rest: [UInt8] = []
+    private var partialGroup: [UInt8] = []
     private var isPadded = false
 
     mutating func append(_ text: [UInt8], to output: inout [UInt8]) {
-        var group = rest
-        group.reserveCapacity(rest.count + text.count)
+        var group = partialGroup
+        group.reserveCapacity(partialGroup.count + text.count)
         for byte in text {
             switch byte {
             case 0x0a, 0x0d, 0x20, 0x09: continue
@@ -70,16 +70,16 @@ struct Base64Decoder: Sendable {
             // Data after the padding is an error.
             if isPadded { isMalformed = true }
         }
-        rest = Array(group.suffix(group.count % 4))
-        group.removeLast(rest.count)
+        partialGroup = Array(group.suffix(group.count % 4))
+        group.removeLast(partialGroup.count)
         decode(group, &output)
     }
 
     mutating func finish(into output: inout [UInt8]) {
-        guard !rest.isEmpty else { return }
-        if rest.count == 1 { isMalformed = true }
-        decode(rest + [UInt8](repeating: 0x3d, count: 4 - rest.count), &output)
-        rest = []
+        guard !partialGroup.isEmpty else { return }
+        if partialGroup.count == 1 { isMalformed = true }
+        decode(partialGroup + [UInt8](repeating: 0x3d, count: 4 - partialGroup.count), &output)
+        partialGroup = []
     }
 
     private mutating func decode(_ groups: [UInt8], _ output: inout [UInt8]) {

@@ -7,9 +7,9 @@ package struct BodyText: Sendable {
         /// The content of a JSON string, whose escapes have been validated (RFC 8259 §7).
         case json
         /// `application/x-www-form-urlencoded`.
-        case percent
+        case percentEncoded
         /// A JSON list of byte values, without its brackets.
-        case numbers
+        case jsonByteList
     }
 
     let body: RequestBody
@@ -17,7 +17,7 @@ package struct BodyText: Sendable {
     let form: Form
 
     /// The limit in bytes for every field except message bodies, files and embedded JSON documents.
-    static let maximumField = 1 << 20
+    static let maximumFieldBytes = 1 << 20
 
     var isEmpty: Bool { range.isEmpty }
 
@@ -42,7 +42,7 @@ package struct BodyText: Sendable {
     }
 
     func string(_ field: String) throws(RequestError) -> String {
-        guard let string = String(validating: try bytes(field, limit: BodyText.maximumField), as: UTF8.self) else {
+        guard let string = String(validating: try bytes(field, limit: BodyText.maximumFieldBytes), as: UTF8.self) else {
             throw RequestError(.malformed, field, "expected UTF-8")
         }
         return string
@@ -73,8 +73,8 @@ struct BodyTextReader: Sendable {
                 output += UnsafeRawBufferPointer(rebasing: bytes.prefix(count))
                 return min(count, bytes.count)
             case .json: return BodyTextReader.decodeJSON(bytes, count, &output)
-            case .percent: return BodyTextReader.decodePercent(bytes, count, &output)
-            case .numbers: return BodyTextReader.decodeNumbers(bytes, count, &output)
+            case .percentEncoded: return BodyTextReader.decodePercent(bytes, count, &output)
+            case .jsonByteList: return BodyTextReader.decodeByteList(bytes, count, &output)
             }
         }
         return true
@@ -99,7 +99,7 @@ struct BodyTextReader: Sendable {
         return index
     }
 
-    private static func decodeNumbers(_ bytes: UnsafeRawBufferPointer, _ count: Int, _ output: inout [UInt8]) -> Int {
+    private static func decodeByteList(_ bytes: UnsafeRawBufferPointer, _ count: Int, _ output: inout [UInt8]) -> Int {
         var index = 0
         while index < bytes.count, index < count {
             var value = 0
@@ -132,7 +132,7 @@ struct BodyTextReader: Sendable {
             case UInt8(ascii: "t"): output.append(0x09)
             case UInt8(ascii: "b"): output.append(0x08)
             case UInt8(ascii: "f"): output.append(0x0c)
-            case UInt8(ascii: "u"): index += decodeUnit(bytes, at: index, &output)
+            case UInt8(ascii: "u"): index += decodeUnicodeEscape(bytes, at: index, &output)
             default: output.append(escape)
             }
         }
@@ -140,12 +140,15 @@ struct BodyTextReader: Sendable {
     }
 
     /// Decodes the digits of a `\u` escape, and a second escape if the two form a surrogate pair.
-    private static func decodeUnit(_ bytes: UnsafeRawBufferPointer, at index: Int, _ output: inout [UInt8]) -> Int {
-        guard let unit = unit(bytes, at: index) else { return 0 }
+    private static func decodeUnicodeEscape(_ bytes: UnsafeRawBufferPointer, at index: Int, _ output: inout [UInt8])
+        -> Int
+    {
+        guard let unit = utf16CodeUnit(bytes, at: index) else { return 0 }
         var scalar = Unicode.Scalar(unit)
         var length = 4
         if unit & 0xfc00 == 0xd800, index + 6 <= bytes.count, bytes[index + 4] == 0x5c,
-            bytes[index + 5] == UInt8(ascii: "u"), let low = self.unit(bytes, at: index + 6), low & 0xfc00 == 0xdc00
+            bytes[index + 5] == UInt8(ascii: "u"), let low = self.utf16CodeUnit(bytes, at: index + 6),
+            low & 0xfc00 == 0xdc00
         {
             scalar = Unicode.Scalar(0x10000 + (unit & 0x3ff) << 10 + (low & 0x3ff))
             length = 10
@@ -155,7 +158,7 @@ struct BodyTextReader: Sendable {
         return length
     }
 
-    private static func unit(_ bytes: UnsafeRawBufferPointer, at index: Int) -> UInt32? {
+    private static func utf16CodeUnit(_ bytes: UnsafeRawBufferPointer, at index: Int) -> UInt32? {
         guard index + 4 <= bytes.count else { return nil }
         var value: UInt32 = 0
         for byte in bytes[index..<index + 4] {

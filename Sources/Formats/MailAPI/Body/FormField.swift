@@ -11,12 +11,12 @@ struct FormField: Sendable {
     var type: String?
 
     private static let maximumFields = 20_000
-    private static let maximumHeader = 16 << 10
+    private static let maximumPartHeaderBytes = 16 << 10
 
     static func read(_ body: RequestBody, contentType: String) throws(RequestError) -> [FormField] {
         let type = contentType.prefix { $0 != ";" }.filter { $0 != " " }.lowercased()
         switch type {
-        case "application/x-www-form-urlencoded": return try readPercent(body)
+        case "application/x-www-form-urlencoded": return try readURLEncoded(body)
         case "multipart/form-data":
             guard let boundary = ParameterList(contentType).value("boundary"), !boundary.isEmpty,
                 boundary.utf8.count <= 70
@@ -30,39 +30,39 @@ struct FormField: Sendable {
         }
     }
 
-    private static func readPercent(_ body: RequestBody) throws(RequestError) -> [FormField] {
-        try body.withBytes(body.all) { (bytes) throws(RequestError) in
+    private static func readURLEncoded(_ body: RequestBody) throws(RequestError) -> [FormField] {
+        try body.withBytes(body.fullRange) { (bytes) throws(RequestError) in
             var fields: [FormField] = []
             var position = 0
             while position < bytes.count {
                 let end = find(0x26, in: bytes, from: position) ?? bytes.count
                 let equals = bytes[position..<end].firstIndex(of: 0x3d)
                 if end > position {
-                    let name = BodyText(body: body, range: position..<(equals ?? end), form: .percent)
-                    let value = BodyText(body: body, range: (equals.map { $0 + 1 } ?? end)..<end, form: .percent)
+                    let name = BodyText(body: body, range: position..<(equals ?? end), form: .percentEncoded)
+                    let value = BodyText(body: body, range: (equals.map { $0 + 1 } ?? end)..<end, form: .percentEncoded)
                     guard let text = name.string else {
                         throw RequestError(.malformed, "a form field's name is not valid UTF-8")
                     }
                     fields.append(FormField(name: text, value: value))
                 }
                 position = end + 1
-                try check(fields.count)
+                try checkFieldCount(fields.count)
             }
             return fields
         }
     }
 
-    private static func check(_ count: Int) throws(RequestError) {
+    private static func checkFieldCount(_ count: Int) throws(RequestError) {
         if count > maximumFields { throw RequestError(.tooLarge, "the form has more than \(maximumFields) fields") }
     }
 
     // MARK: Parts (RFC 7578)
 
     private static func readParts(_ body: RequestBody, boundary: [UInt8]) throws(RequestError) -> [FormField] {
-        try body.withBytes(body.all) { (bytes) throws(RequestError) in
+        try body.withBytes(body.fullRange) { (bytes) throws(RequestError) in
             let ending = RequestError(.malformed, "the form is incomplete: its closing boundary is missing")
             // Search only a prefix for the first boundary: a boundary made of dashes can make this search quadratic.
-            let preamble = UnsafeRawBufferPointer(rebasing: bytes.prefix(maximumHeader))
+            let preamble = UnsafeRawBufferPointer(rebasing: bytes.prefix(maximumPartHeaderBytes))
             guard var position = find(boundary, in: preamble, from: 0) else {
                 throw RequestError(.malformed, "the form does not start with the boundary that Content-Type names")
             }
@@ -71,7 +71,7 @@ struct FormField: Sendable {
             while !bytes[position...].starts(with: [0x2d, 0x2d]) {
                 guard let start = find([0x0d, 0x0a], in: bytes, from: position) else { throw ending }
                 guard let headerEnd = find([0x0d, 0x0a, 0x0d, 0x0a], in: bytes, from: start),
-                    headerEnd - start < maximumHeader
+                    headerEnd - start < maximumPartHeaderBytes
                 else { throw RequestError(.malformed, "part \(fields.count + 1) of the form has no header") }
                 guard let end = find([0x0d, 0x0a] + boundary, in: bytes, from: headerEnd + 2) else { throw ending }
                 // Older clients send file names in Latin-1.
@@ -84,7 +84,7 @@ struct FormField: Sendable {
                     fields.append(field)
                 }
                 position = end + 2 + boundary.count
-                try check(fields.count)
+                try checkFieldCount(fields.count)
             }
             return fields
         }
@@ -154,7 +154,7 @@ struct ParameterList {
                 position = end
             }
             let decoded = String(decoding: value, as: UTF8.self)
-            values[name] = name.hasSuffix("*") ? ParameterList.extended(decoded) : decoded
+            values[name] = name.hasSuffix("*") ? ParameterList.decodeExtendedValue(decoded) : decoded
         }
     }
 
@@ -163,7 +163,7 @@ struct ParameterList {
     /// The parameter names, in lower case and sorted.
     var names: [String] { Set(values.keys.map { $0.removing(suffix: "*") ?? $0 }).sorted() }
 
-    private static func extended(_ text: String) -> String {
+    private static func decodeExtendedValue(_ text: String) -> String {
         let parts = text.split(bytes: "'", maxSplits: 2, omittingEmptySubsequences: false)
         guard parts.count == 3 else { return text }
         let bytes = Array(parts[2].utf8)

@@ -4,34 +4,36 @@ internal import SMTP
 /// Reads the fields of a form by name, like `ObjectReader`. A name may occur more than once.
 struct FormReader {
     private var fields: [FormField]
-    private var unread: Set<String>
+    private var unreadNames: Set<String>
 
     init(_ request: MailAPIRequest) throws(RequestError) {
         fields = try FormField.read(request.body, contentType: request.header("Content-Type") ?? "")
-        unread = Set(fields.filter { !$0.value.isEmpty }.map(\.name))
+        unreadNames = Set(fields.filter { !$0.value.isEmpty }.map(\.name))
     }
 
     /// All fields with this name, including `name[0]` and `name[]`, as PHP writes lists.
-    mutating func all(_ name: String) -> [FormField] { all { $0 == name || $0.hasPrefix(bytes: name + "[") } }
+    mutating func readFields(_ name: String) -> [FormField] {
+        readFields { $0 == name || $0.hasPrefix(bytes: name + "[") }
+    }
 
-    mutating func all(_ isWanted: (String) -> Bool) -> [FormField] {
+    mutating func readFields(_ isWanted: (String) -> Bool) -> [FormField] {
         let found = fields.filter { isWanted($0.name) }
-        unread.subtract(found.map(\.name))
+        unreadNames.subtract(found.map(\.name))
         return found
     }
 
     /// The last non-empty value of a field.
     mutating func text(_ name: String) throws(RequestError) -> String? { try texts(name).last }
 
-    mutating func texts(_ name: String) throws(RequestError) -> [String] { try FormReader.texts(all(name)) }
+    mutating func texts(_ name: String) throws(RequestError) -> [String] { try FormReader.texts(readFields(name)) }
 
     mutating func texts(_ isWanted: (String) -> Bool) throws(RequestError) -> [String] {
-        try FormReader.texts(all(isWanted))
+        try FormReader.texts(readFields(isWanted))
     }
 
     /// Reads a field that must have at most one non-empty value.
-    mutating func single(_ name: String) throws(RequestError) -> FormField? {
-        let found = all(name)
+    mutating func readSingleField(_ name: String) throws(RequestError) -> FormField? {
+        let found = readFields(name)
         let filled = found.filter { !$0.value.isEmpty }
         guard filled.count <= 1 else { throw RequestError(.malformed, name, "appears twice") }
         return filled.first ?? found.first
@@ -39,30 +41,32 @@ struct FormReader {
 
     /// Reads a field as the text or HTML body of a message.
     mutating func body(_ name: String) throws(RequestError) -> MessagePart? {
-        guard let field = try single(name) else { return nil }
-        return try MessagePart(text: try FormReader.utf8(field), name)
+        guard let field = try readSingleField(name) else { return nil }
+        return try MessagePart(text: try FormReader.valueAsUTF8(field), name)
     }
 
     /// The fields whose names start with the prefix, each as the rest of its name and its value.
     mutating func pairs(prefix: String) throws(RequestError) -> [NamedValue] {
-        try all { $0.hasPrefix(bytes: prefix) }.map { field throws(RequestError) in
-            (field.name.removing(prefix: prefix) ?? "", try FormReader.utf8(field).string(field.name))
+        try readFields { $0.hasPrefix(bytes: prefix) }.map { field throws(RequestError) in
+            (field.name.removing(prefix: prefix) ?? "", try FormReader.valueAsUTF8(field).string(field.name))
         }
     }
 
-    var unreadFields: [FormField] { fields.filter { unread.contains($0.name) && !$0.value.isEmpty } }
+    var unreadFields: [FormField] { fields.filter { unreadNames.contains($0.name) && !$0.value.isEmpty } }
 
-    func end() throws(RequestError) {
-        if let name = unread.min() { throw RequestError(.malformed, name, "is not a known field") }
+    func rejectUnreadFields() throws(RequestError) {
+        if let name = unreadNames.min() { throw RequestError(.malformed, name, "is not a known field") }
     }
 
     private static func texts(_ fields: [FormField]) throws(RequestError) -> [String] {
-        try fields.filter { !$0.value.isEmpty }.map { field throws(RequestError) in try utf8(field).string(field.name) }
+        try fields.filter { !$0.value.isEmpty }.map { field throws(RequestError) in
+            try valueAsUTF8(field).string(field.name)
+        }
     }
 
     /// Converts a value from the charset that its part names (RFC 7578 §4.5). Valid UTF-8 is kept, because some clients
     /// send it labelled with their default charset.
-    private static func utf8(_ field: FormField) throws(RequestError) -> BodyText {
+    private static func valueAsUTF8(_ field: FormField) throws(RequestError) -> BodyText {
         guard let charset = field.type.flatMap({ ParameterList($0).value("charset") })?.lowercased(),
             !["utf-8", "utf8", "us-ascii"].contains(charset)
         else { return field.value }

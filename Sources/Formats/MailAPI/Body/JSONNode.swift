@@ -11,7 +11,7 @@ enum JSONNode: Sendable {
     case number(BodyText)
     case text(BodyText)
     /// A list of only whole numbers from 0 to 255, kept unparsed, because some clients send files in this form.
-    case numbers(BodyText)
+    case byteList(BodyText)
     case list([JSONNode])
     case object([(name: String, value: JSONNode)])
 
@@ -21,7 +21,7 @@ enum JSONNode: Sendable {
         case .boolean: "true or false"
         case .number: "a number"
         case .text: "a string"
-        case .numbers, .list: "a list"
+        case .byteList, .list: "a list"
         case .object: "an object"
         }
     }
@@ -34,7 +34,7 @@ enum JSONNode: Sendable {
         case .text(let text): text.isEmpty
         case .list(let items): items.isEmpty
         case .object(let members): members.isEmpty
-        case .boolean, .number, .numbers: false
+        case .boolean, .number, .byteList: false
         }
     }
 
@@ -51,18 +51,18 @@ enum JSONNode: Sendable {
     var items: [JSONNode]? {
         switch self {
         case .list(let items): items
-        case .numbers(let text) where text.range.count <= BodyText.maximumField / 16:
-            text.bytes.map { JSONNode.byteValues[Int($0)] }
+        case .byteList(let text) where text.range.count <= BodyText.maximumFieldBytes / 16:
+            text.bytes.map { JSONNode.nodesByByteValue[Int($0)] }
         default: nil
         }
     }
 
-    private static let byteValues = (0...255).map { JSONNode.number(BodyText(Array("\($0)".utf8))) }
+    private static let nodesByByteValue = (0...255).map { JSONNode.number(BodyText(Array("\($0)".utf8))) }
 
     /// The size in bytes of the value's text or, for an object, of its member names. Nested values are not counted.
-    var ownBytes: Int {
+    var shallowByteCount: Int {
         switch self {
-        case .number(let text), .text(let text), .numbers(let text): text.range.count
+        case .number(let text), .text(let text), .byteList(let text): text.range.count
         case .object(let members): members.reduce(0) { $0 + $1.name.utf8.count }
         case .null, .boolean, .list: 0
         }
@@ -84,14 +84,14 @@ struct JSONReader {
     private let body: RequestBody
     private let bytes: UnsafeRawBufferPointer
     private var position = 0
-    private var values = 0
+    private var valueCount = 0
     /// The offset up to which `RequestBody.didRead` has been called.
-    private var reported = 0
+    private var reportedOffset = 0
 
     static func read(_ body: RequestBody) throws(RequestError) -> JSONNode {
-        try body.withBytes(body.all) { (bytes) throws(RequestError) in
+        try body.withBytes(body.fullRange) { (bytes) throws(RequestError) in
             var reader = JSONReader(body: body, bytes: bytes)
-            let node = try reader.value(depth: 0)
+            let node = try reader.readValue(depth: 0)
             reader.skipBlanks()
             guard reader.position == bytes.count else { throw reader.error("the end") }
             return node
@@ -110,9 +110,9 @@ struct JSONReader {
     private var next: UInt8? { position < bytes.count ? bytes[position] : nil }
 
     private mutating func report(progress end: Int) {
-        guard end - reported >= RequestBody.window else { return }
-        body.didRead(reported..<end)
-        reported = end
+        guard end - reportedOffset >= RequestBody.residentWindowBytes else { return }
+        body.didRead(reportedOffset..<end)
+        reportedOffset = end
     }
 
     private mutating func skipBlanks() {
@@ -122,17 +122,17 @@ struct JSONReader {
         }
     }
 
-    private mutating func take(_ byte: UInt8) -> Bool {
+    private mutating func consumeIfNext(_ byte: UInt8) -> Bool {
         skipBlanks()
         guard next == byte else { return false }
         position += 1
         return true
     }
 
-    private mutating func value(depth: Int) throws(RequestError) -> JSONNode {
+    private mutating func readValue(depth: Int) throws(RequestError) -> JSONNode {
         skipBlanks()
-        values += 1
-        guard depth < JSONReader.maximumDepth, values <= JSONReader.maximumValues else {
+        valueCount += 1
+        guard depth < JSONReader.maximumDepth, valueCount <= JSONReader.maximumValues else {
             throw RequestError(
                 .tooLarge,
                 "the JSON has more than \(JSONReader.maximumValues) values or more than "
@@ -140,47 +140,47 @@ struct JSONReader {
             )
         }
         switch next {
-        case UInt8(ascii: "{"): return try object(depth: depth)
-        case UInt8(ascii: "["): return try list(depth: depth)
-        case 0x22: return .text(try text())
-        case UInt8(ascii: "t"): return try word("true", .boolean(true))
-        case UInt8(ascii: "f"): return try word("false", .boolean(false))
-        case UInt8(ascii: "n"): return try word("null", .null)
-        default: return .number(try number())
+        case UInt8(ascii: "{"): return try readObject(depth: depth)
+        case UInt8(ascii: "["): return try readList(depth: depth)
+        case 0x22: return .text(try readString())
+        case UInt8(ascii: "t"): return try readKeyword("true", .boolean(true))
+        case UInt8(ascii: "f"): return try readKeyword("false", .boolean(false))
+        case UInt8(ascii: "n"): return try readKeyword("null", .null)
+        default: return .number(try readNumber())
         }
     }
 
-    private mutating func word(_ word: String, _ node: JSONNode) throws(RequestError) -> JSONNode {
+    private mutating func readKeyword(_ word: String, _ node: JSONNode) throws(RequestError) -> JSONNode {
         guard bytes[position...].starts(with: word.utf8) else { throw error("a value") }
         position += word.utf8.count
         return node
     }
 
-    private mutating func object(depth: Int) throws(RequestError) -> JSONNode {
+    private mutating func readObject(depth: Int) throws(RequestError) -> JSONNode {
         position += 1
         var members: [(name: String, value: JSONNode)] = []
-        if take(UInt8(ascii: "}")) { return .object(members) }
+        if consumeIfNext(UInt8(ascii: "}")) { return .object(members) }
         repeat {
             skipBlanks()
-            guard next == 0x22, let name = try text().string else { throw error("a name in quotes") }
-            guard take(UInt8(ascii: ":")) else { throw error("a colon") }
-            members.append((name, try value(depth: depth + 1)))
-        } while take(UInt8(ascii: ","))
-        guard take(UInt8(ascii: "}")) else { throw error("a comma or }") }
+            guard next == 0x22, let name = try readString().string else { throw error("a name in quotes") }
+            guard consumeIfNext(UInt8(ascii: ":")) else { throw error("a colon") }
+            members.append((name, try readValue(depth: depth + 1)))
+        } while consumeIfNext(UInt8(ascii: ","))
+        guard consumeIfNext(UInt8(ascii: "}")) else { throw error("a comma or }") }
         return .object(members)
     }
 
-    private mutating func list(depth: Int) throws(RequestError) -> JSONNode {
+    private mutating func readList(depth: Int) throws(RequestError) -> JSONNode {
         position += 1
-        if take(UInt8(ascii: "]")) { return .list([]) }
-        if let numbers = takeNumbers() { return .numbers(numbers) }
+        if consumeIfNext(UInt8(ascii: "]")) { return .list([]) }
+        if let numbers = readByteList() { return .byteList(numbers) }
         var items: [JSONNode] = []
-        repeat { items.append(try value(depth: depth + 1)) } while take(UInt8(ascii: ","))
-        guard take(UInt8(ascii: "]")) else { throw error("a comma or ]") }
+        repeat { items.append(try readValue(depth: depth + 1)) } while consumeIfNext(UInt8(ascii: ","))
+        guard consumeIfNext(UInt8(ascii: "]")) else { throw error("a comma or ]") }
         return .list(items)
     }
 
-    private mutating func takeNumbers() -> BodyText? {
+    private mutating func readByteList() -> BodyText? {
         var end = position
         var wantsDigit = true
         var value = 0
@@ -198,7 +198,7 @@ struct JSONReader {
             case UInt8(ascii: "]") where !wantsDigit:
                 let range = position..<end
                 position = end + 1
-                return BodyText(body: body, range: range, form: .numbers)
+                return BodyText(body: body, range: range, form: .jsonByteList)
             default: return nil
             }
             end += 1
@@ -207,7 +207,7 @@ struct JSONReader {
         return nil
     }
 
-    private mutating func number() throws(RequestError) -> BodyText {
+    private mutating func readNumber() throws(RequestError) -> BodyText {
         let start = position
         let isSigned = next == 0x2d
         if isSigned { position += 1 }
@@ -218,7 +218,7 @@ struct JSONReader {
         return BodyText(body: body, range: start..<position, form: .plain)
     }
 
-    private mutating func text() throws(RequestError) -> BodyText {
+    private mutating func readString() throws(RequestError) -> BodyText {
         position += 1
         let start = position
         var hasEscape = false

@@ -1,12 +1,12 @@
 internal import Primitives
 
-/// Reads the fields of a JSON object by name. `end()` rejects unread fields, because ignoring one could change the mail.
+/// Reads the fields of a JSON object by name. `rejectUnreadFields()` rejects unread fields, because ignoring one could change the mail.
 package struct ObjectReader {
     /// The object's place in the body, such as `to[0]`; empty for the body itself.
     let path: String
     private let ignoresCase: Bool
     private var members: [String: (name: String, value: JSONNode)] = [:]
-    private var unread: Set<String> = []
+    private var unreadKeys: Set<String> = []
 
     /// - Parameter ignoresCase: Applies to nested objects too.
     init(_ node: JSONNode, at path: String = "", ignoresCase: Bool = false) throws(RequestError) {
@@ -15,19 +15,19 @@ package struct ObjectReader {
         }
         self.path = path
         self.ignoresCase = ignoresCase
-        for member in all where !member.value.isEmpty || members[key(member.name)] == nil {
-            if members.updateValue(member, forKey: key(member.name))?.value.isEmpty == false {
+        for member in all where !member.value.isEmpty || members[lookupKey(member.name)] == nil {
+            if members.updateValue(member, forKey: lookupKey(member.name))?.value.isEmpty == false {
                 throw RequestError(.malformed, self.path(member.name), "appears twice")
             }
         }
-        unread = Set(members.keys)
+        unreadKeys = Set(members.keys)
     }
 
     package init(json: ParsedJSON) throws(RequestError) { try self.init(json.node) }
 
     package func path(_ name: String) -> String { path.isEmpty ? name : "\(path).\(name)" }
 
-    private func key(_ name: String) -> String { ignoresCase ? name.lowercased() : name }
+    private func lookupKey(_ name: String) -> String { ignoresCase ? name.lowercased() : name }
 
     private func error(_ name: String, _ expectation: String, _ node: JSONNode) -> RequestError {
         RequestError(.malformed, path(name), "expected \(expectation), got \(node.kind)")
@@ -35,15 +35,15 @@ package struct ObjectReader {
 
     /// The field's value; nil if the field is missing or empty.
     mutating func value(_ name: String) -> JSONNode? {
-        unread.remove(key(name))
-        return members[key(name)].flatMap { $0.value.isEmpty ? nil : $0.value }
+        unreadKeys.remove(lookupKey(name))
+        return members[lookupKey(name)].flatMap { $0.value.isEmpty ? nil : $0.value }
     }
 
     /// Unlike `value`, it returns an empty value too.
-    mutating func member(_ name: String) -> JSONNode? { value(name) ?? members[key(name)]?.value }
+    mutating func valueIncludingEmpty(_ name: String) -> JSONNode? { value(name) ?? members[lookupKey(name)]?.value }
 
     /// Accepts fields without reading them. Use it only for fields whose effect no recipient would notice.
-    package mutating func ignore(_ names: String...) { unread.subtract(names.map(key)) }
+    package mutating func ignore(_ names: String...) { unreadKeys.subtract(names.map(lookupKey)) }
 
     /// Rejects a field unless it is empty or 0, which clients in typed languages send for an unset id.
     mutating func reject(_ name: String, _ reason: String, as kind: RequestError.Kind = .malformed) throws(RequestError)
@@ -53,8 +53,8 @@ package struct ObjectReader {
         throw RequestError(kind, path(name), reason)
     }
 
-    package func end() throws(RequestError) {
-        guard let name = unread.compactMap({ members[$0] }).filter({ !$0.value.isEmpty }).map(\.name).min() else {
+    package func rejectUnreadFields() throws(RequestError) {
+        guard let name = unreadKeys.compactMap({ members[$0] }).filter({ !$0.value.isEmpty }).map(\.name).min() else {
             return
         }
         throw RequestError(.malformed, path(name), "is not a known field")
@@ -63,22 +63,22 @@ package struct ObjectReader {
     // MARK: Single values
 
     /// Reads a string without decoding it. Unlike the other methods, it also returns an empty value.
-    mutating func source(_ name: String) throws(RequestError) -> BodyText? {
+    mutating func undecodedText(_ name: String) throws(RequestError) -> BodyText? {
         let node = value(name)
-        if case .text(let text)? = members[key(name)]?.value { return text }
+        if case .text(let text)? = members[lookupKey(name)]?.value { return text }
         if let node { throw error(name, "a string", node) }
         return nil
     }
 
     package mutating func text(_ name: String) throws(RequestError) -> String? {
-        guard let source = try source(name), !source.isEmpty else { return nil }
+        guard let source = try undecodedText(name), !source.isEmpty else { return nil }
         return try source.string(path(name))
     }
 
     /// Like `text`, but rejects an empty string. Use it for fields that limit what a request affects, so that a client's unset
     /// variable is not mistaken for an omitted field, which would affect more.
     package mutating func nonEmptyText(_ name: String) throws(RequestError) -> String? {
-        guard try source(name)?.isEmpty != true else {
+        guard try undecodedText(name)?.isEmpty != true else {
             throw RequestError(.malformed, path(name), "is empty; omit it or give a value")
         }
         return try text(name)
@@ -97,13 +97,13 @@ package struct ObjectReader {
 
     /// Reads a field as the text or HTML body of a message.
     mutating func body(_ name: String) throws(RequestError) -> MessagePart? {
-        guard let source = try source(name) else { return nil }
+        guard let source = try undecodedText(name) else { return nil }
         return try MessagePart(text: source, path(name))
     }
 
     /// Reads a required file in base64.
     mutating func file(_ name: String) throws(RequestError) -> MessagePart {
-        guard let source = try source(name) else {
+        guard let source = try undecodedText(name) else {
             throw RequestError(.malformed, path(name), "is missing: expected base64")
         }
         return try MessagePart(BodyFile(text: source, isBase64: true), path(name))
@@ -116,7 +116,7 @@ package struct ObjectReader {
     }
 
     /// Reads an on/off tracking option, given as a Boolean, a number or a word. Nil if it is missing or not recognised.
-    mutating func flag(_ name: String) throws(RequestError) -> Bool? {
+    mutating func trackingFlag(_ name: String) throws(RequestError) -> Bool? {
         try value(name)?.scalar(path(name)).flatMap(TrackingOptions.flag)
     }
 
@@ -146,11 +146,11 @@ package struct ObjectReader {
     }
 
     mutating func mailboxes(_ name: String) throws(RequestError) -> [Mailbox] {
-        try Mailbox.list(try texts(name), path(name))
+        try Mailbox.parseList(try texts(name), path(name))
     }
 
     mutating func mailbox(_ name: String) throws(RequestError) -> Mailbox? {
-        try Mailbox.one(try text(name), path(name))
+        try Mailbox.parseSingle(try text(name), path(name))
     }
 
     mutating func object(_ name: String) throws(RequestError) -> ObjectReader? {
@@ -191,7 +191,7 @@ package struct ObjectReader {
                 throw RequestError(.malformed, object.path(valueKey), "expected a string")
             }
             pairs.append((key, text))
-            try object.end()
+            try object.rejectUnreadFields()
         }
         return pairs
     }

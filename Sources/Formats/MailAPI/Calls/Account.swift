@@ -10,7 +10,7 @@ package protocol Account: Sendable {
     /// Whether the key may send as at least one address of this domain.
     func hasSender(in domain: String) -> Bool
     /// The number of recipients that were accepted in the last 24 hours.
-    func sentInLastDay() async -> Int
+    func recipientCountInLastDay() async -> Int
 
     /// Nil if the message is unknown or another key sent it.
     func message(_ id: ULID) async throws -> SentMessage?
@@ -40,7 +40,7 @@ package protocol Account: Sendable {
     func removeTemplate(_ name: String) async throws
 
     /// Answers a request about the key's lists or broadcasts, as the admin API's route with the same path does.
-    func forward(_ request: MailAPIRequest) async -> (status: Int, json: [UInt8])
+    func forwardCampaignRequest(_ request: MailAPIRequest) async -> (status: Int, json: [UInt8])
 }
 
 package struct UnsubscribedAddress: Sendable {
@@ -118,17 +118,17 @@ package struct SentMessage: Sendable {
         package var address: String
         /// `delivered` means that an upstream accepted the message, and has reported no bounce.
         package var state: State
-        package var changed: WallTime?
+        package var changedAt: WallTime?
         package var reply: String
-        package var complained: WallTime?
+        package var complainedAt: WallTime?
         /// When the upstream delivered the message, according to its report.
-        package var confirmed: WallTime?
+        package var deliveryConfirmedAt: WallTime?
         package var opens, clicks: Int?
 
-        package init(address: String, state: State, changed: WallTime?, reply: String) {
+        package init(address: String, state: State, changedAt: WallTime?, reply: String) {
             self.address = address
             self.state = state
-            self.changed = changed
+            self.changedAt = changedAt
             self.reply = reply
         }
     }
@@ -151,11 +151,11 @@ package struct SentMessage: Sendable {
         self.recipients = recipients
     }
 
-    var accepted: WallTime { id.time }
+    var acceptedAt: WallTime { id.time }
 
     /// The generated batch ids that link this message to the other per-recipient copies, which got one id in the API response.
-    package var copiesBatches: [String] {
-        labels.compactMap { $0.removing(prefix: "batch_id=") }.filter { $0.hasPrefix(MailRequest.copiesBatchPrefix) }
+    package var copyBatchIDs: [String] {
+        labels.compactMap { $0.removing(prefix: "batch_id=") }.filter { $0.hasPrefix(MailRequest.copyBatchIDPrefix) }
     }
 
     var labelPairs: [(name: String, value: String)] {
@@ -175,8 +175,10 @@ package struct SentMessage: Sendable {
             case .suppressed: .suppressed
             case .cancelled: .cancelled
             }
-        if let kind { events.append(.init(kind: kind, time: recipient.changed ?? accepted, reply: recipient.reply)) }
-        if let time = recipient.complained { events.append(.init(kind: .complained, time: time, reply: "")) }
+        if let kind {
+            events.append(.init(kind: kind, time: recipient.changedAt ?? acceptedAt, reply: recipient.reply))
+        }
+        if let time = recipient.complainedAt { events.append(.init(kind: .complained, time: time, reply: "")) }
         return events
     }
 }

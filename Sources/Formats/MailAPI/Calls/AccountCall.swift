@@ -29,7 +29,7 @@ package struct AccountCall: Sendable {
     static let cannotAddSuppressions = "an API key cannot add suppressions; use: baton suppressions add ADDRESS"
 
     /// The route tables. The first match wins, so SendGrid's fixed paths come before Mailgun's `/v3/DOMAIN/…`.
-    private static let tables: [(api: any MailAPI, routes: [Route])] = [
+    private static let routeTables: [(api: any MailAPI, routes: [Route])] = [
         (BatonAPI(), BatonCalls.routes), (SESAPI(), SESCalls.routes + SESTemplateCalls.routes),
         (SendGridAPI(), SendGridCalls.routes),
         (MailgunAPI(), MailgunCalls.routes), (PostmarkAPI(), PostmarkCalls.routes), (ResendAPI(), ResendCalls.routes),
@@ -49,7 +49,7 @@ package struct AccountCall: Sendable {
             return
         }
         let segments = request.path.split(bytes: "/")
-        for (api, routes) in AccountCall.tables {
+        for (api, routes) in AccountCall.routeTables {
             let matching = routes.filter { $0.matches(segments) }
             guard !matching.isEmpty else { continue }
             let allowed = Set(matching.map(\.method)).sorted().joined(separator: ", ")

@@ -6,7 +6,7 @@ enum BatonCalls {
     static var routes: [AccountCall.Route] {
         [
             .init("POST", "/api/v1/messages/*/cancel") { call in
-                try call.body().end()
+                try call.body().rejectUnreadFields()
                 return .object(["id": try await call.cancelMessage().id.description, "cancelled": true])
             },
             .init("GET", "/api/v1/events", events),
@@ -20,14 +20,14 @@ enum BatonCalls {
             },
             .init("GET", "/api/v1/suppressions/*") { .object(describe(try await $0.suppression())) },
             .init("DELETE", "/api/v1/suppressions/*") { call in
-                try call.body().end()
+                try call.body().rejectUnreadFields()
                 return .object(describe(try await call.removeSuppression()))
             },
-        ] + forwarded.map { AccountCall.Route($0, "/api/v1/" + $1, forward) }
+        ] + campaignRoutes.map { AccountCall.Route($0, "/api/v1/" + $1, forward) }
     }
 
     private static let maximumForwardedBody = 4 << 20
-    private static let forwarded =
+    private static let campaignRoutes =
         [
             "lists", "lists/*", "lists/*/contacts", "lists/*/preview", "broadcasts", "broadcasts/*",
             "broadcasts/*/report", "broadcasts/*/recipients",
@@ -44,7 +44,7 @@ enum BatonCalls {
             throw RequestError(
                 .tooLarge, "the request is larger than \(maximumForwardedBody) bytes; send fewer contacts")
         }
-        let (status, json) = await call.account.forward(call.request)
+        let (status, json) = await call.account.forwardCampaignRequest(call.request)
         return MailAPIAnswer(status: status, body: json)
     }
 
@@ -61,7 +61,7 @@ enum BatonCalls {
         let page = try await call.account.events(query)
         return .json(
             .object([
-                "events": .list(page.events.map(\.standard)),
+                "events": .list(page.events.map(\.standardPayload)),
                 "next": page.next.map { .text($0.description) } ?? .null,
             ]))
     }

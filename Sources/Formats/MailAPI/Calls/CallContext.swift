@@ -2,7 +2,7 @@ internal import Primitives
 
 /// An authenticated API request, with the helpers that the handlers of all providers' APIs share.
 struct CallContext: Sendable {
-    private static let maximumBody = 1 << 20
+    private static let maximumBodyBytes = 1 << 20
 
     let request: MailAPIRequest
     /// A random id for this request.
@@ -13,7 +13,7 @@ struct CallContext: Sendable {
     let account: any Account
 
     /// The last path parameter: an id, an address or a domain.
-    var subject: String { parameters.last ?? "" }
+    var lastPathParameter: String { parameters.last ?? "" }
 
     // MARK: Reading the request
 
@@ -48,8 +48,8 @@ struct CallContext: Sendable {
 
     /// The JSON body. An empty one counts as an empty object.
     func body() throws(RequestError) -> ObjectReader {
-        guard request.body.count <= CallContext.maximumBody else {
-            throw RequestError(.tooLarge, "the request is larger than \(CallContext.maximumBody) bytes")
+        guard request.body.count <= CallContext.maximumBodyBytes else {
+            throw RequestError(.tooLarge, "the request is larger than \(CallContext.maximumBodyBytes) bytes")
         }
         return try ObjectReader(JSONReader.read(request.body.count == 0 ? RequestBody(Array("{}".utf8)) : request.body))
     }
@@ -58,9 +58,9 @@ struct CallContext: Sendable {
 
     func message() async throws -> SentMessage {
         // SendGrid's message ids have a suffix after a dot, which is ignored.
-        let text = subject.split(atFirst: ".")?.before ?? subject
+        let text = lastPathParameter.split(atFirst: ".")?.before ?? lastPathParameter
         guard let id = ULID(text: text), let message = try await account.message(id) else {
-            throw RequestError(.notFound, "this key has no message with the id \(subject)")
+            throw RequestError(.notFound, "this key has no message with the id \(lastPathParameter)")
         }
         return message
     }
@@ -71,9 +71,9 @@ struct CallContext: Sendable {
         let states = message.recipients.map(\.state)
         let hasPending = states.contains { !$0.isFinal }
         guard !states.contains(.delivered), hasPending || states.contains(.cancelled) else {
-            throw RequestError.tooLate
+            throw RequestError.tooLateToCancel
         }
-        let batches = message.copiesBatches
+        let batches = message.copyBatchIDs
         // The id refers to the first copy, which may be finished (suppressed, for instance) while other copies are still queued.
         if batches.isEmpty ? hasPending : !states[0].isFinal { try await account.cancel(.message(message.id)) }
         for batch in batches { try await account.cancel(.batch(batch)) }
@@ -88,9 +88,9 @@ struct CallContext: Sendable {
     ///
     /// - Parameter isComplaint: True to match only complaints, false only bounces, and nil either.
     func suppression(isComplaint: Bool? = nil) async throws -> SuppressedAddress {
-        let found = try await account.suppressions(of: [subject])
+        let found = try await account.suppressions(of: [lastPathParameter])
         guard let entry = found.first(where: { $0.isComplaint == isComplaint ?? $0.isComplaint }) else {
-            throw RequestError.notSuppressed(subject)
+            throw RequestError.notSuppressed(lastPathParameter)
         }
         return entry
     }
@@ -103,7 +103,7 @@ struct CallContext: Sendable {
 }
 
 extension RequestError {
-    package static let tooLate = RequestError(
+    package static let tooLateToCancel = RequestError(
         .refusedContent, "the message cannot be cancelled: it has already been sent, or its delivery has failed")
 
     static func notSuppressed(_ address: String) -> RequestError {

@@ -6,10 +6,11 @@ enum MailgunCalls {
     private typealias Item = (address: String, object: JSON)
 
     static let routes: [AccountCall.Route] =
-        ["v3", "v4"].flatMap(domains) + list("bounces", isComplaint: false) + list("complaints", isComplaint: true)
-        + general
+        ["v3", "v4"].flatMap(domainRoutes) + suppressionRoutes("bounces", isComplaint: false)
+        + suppressionRoutes("complaints", isComplaint: true)
+        + generalRoutes
 
-    private static var general: [AccountCall.Route] {
+    private static var generalRoutes: [AccountCall.Route] {
         [
             .init("DELETE", "/v3/*/envelopes") { call in
                 try await call.account.cancel(.senderDomain(senderDomain(call)))
@@ -25,14 +26,14 @@ enum MailgunCalls {
             .init("GET", "/v3/*/unsubscribes/*") { .object(describe(try await unsubscribes(of: $0))[0].object) },
             .init("DELETE", "/v3/*/unsubscribes/*") { call in
                 try await call.account.remove(unsubscribes(of: call))
-                return .object(["message": "Unsubscribe event has been removed", "address": call.subject])
+                return .object(["message": "Unsubscribe event has been removed", "address": call.lastPathParameter])
             },
         ]
     }
 
     // MARK: Domains
 
-    private static func domains(_ version: String) -> [AccountCall.Route] {
+    private static func domainRoutes(_ version: String) -> [AccountCall.Route] {
         [
             .init("GET", "/\(version)/domains") { call in
                 let all = call.account.profile.domains
@@ -43,7 +44,8 @@ enum MailgunCalls {
             .init("GET", "/\(version)/domains/*") { call in
                 _ = try senderDomain(call)
                 return .object([
-                    "domain": describe(domain: call.subject.lowercased(), call), "sending_dns_records": [String](),
+                    "domain": describe(domain: call.lastPathParameter.lowercased(), call),
+                    "sending_dns_records": [String](),
                     "receiving_dns_records": [String](),
                 ])
             },
@@ -53,7 +55,7 @@ enum MailgunCalls {
     /// The domain in the path or, if the key has no sender there, the nearest parent domain where it has one. Applications commonly
     /// use the Mailgun domain `mg.example.com` for mail from `example.com`.
     private static func senderDomain(_ call: CallContext) throws(RequestError) -> String {
-        var candidate: String? = call.subject.utf8.count <= 255 ? call.subject.lowercased() : nil
+        var candidate: String? = call.lastPathParameter.utf8.count <= 255 ? call.lastPathParameter.lowercased() : nil
         while let domain = candidate, !domain.isEmpty, !domain.contains(bytes: "@") {
             if call.account.hasSender(in: domain) { return domain }
             candidate = domain.split(atFirst: ".")?.after
@@ -79,7 +81,7 @@ enum MailgunCalls {
 
     // MARK: Suppressions
 
-    private static func list(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
+    private static func suppressionRoutes(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
         let path = "/v3/*/" + name
         let noun = isComplaint ? "Complaint" : "Bounced"
         return [
@@ -103,7 +105,7 @@ enum MailgunCalls {
     /// The unsubscribes of the path's address, limited to the list that `tag` names. Throws if there are none.
     private static func unsubscribes(of call: CallContext) async throws -> [UnsubscribedAddress] {
         let (address, tag) = (
-            canonicalAddress(call.subject), call.query("tag")
+            canonicalAddress(call.lastPathParameter), call.query("tag")
         )
         let found = try await call.account.unsubscribes().filter { $0.address == address && $0.list == tag ?? $0.list }
         guard !found.isEmpty else { throw RequestError(.notFound, "Address not found in unsubscribers table") }

@@ -15,7 +15,7 @@ enum MailgunEvents {
         var parameters = Dictionary(call.request.query.filter { !$0.value.isEmpty }.map { ($0.name, $0.value) }) { $1 }
         parameters["cursor"] = nil
         if call.parameters.count > 1 {
-            guard let bytes = Base64.decode(fromURL: call.subject),
+            guard let bytes = Base64.decode(fromURL: call.lastPathParameter),
                 let stored = try? JSONDecoder().decode([String: String].self, from: Data(bytes))
             else { throw RequestError(.malformed, "expected a URL from paging in an earlier response") }
             parameters = stored
@@ -29,7 +29,7 @@ enum MailgunEvents {
         }
         return .json(
             .object([
-                "items": .list(page.events.compactMap(\.mailgun)),
+                "items": .list(page.events.compactMap(\.mailgunPayload)),
                 "paging": .object(["first": link(nil), "next": link(page.next?.description)]),
             ]))
     }

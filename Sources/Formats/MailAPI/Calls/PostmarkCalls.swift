@@ -5,15 +5,15 @@ internal import SMTP
 enum PostmarkCalls {
     static var routes: [AccountCall.Route] {
         [
-            .init("GET", "/server") { server($0.account.profile) },
+            .init("GET", "/server") { serverInfo($0.account.profile) },
             .init("GET", "/messages/outbound/*/details") { describe(try await $0.message()) },
             .init("GET", "/message-streams/*/suppressions/dump", suppressions),
-            .init("POST", "/message-streams/*/suppressions/delete", remove),
+            .init("POST", "/message-streams/*/suppressions/delete", removeSuppressions),
             .init("POST", "/message-streams/*/suppressions", rejected: AccountCall.cannotAddSuppressions),
         ]
     }
 
-    private static func server(_ profile: AccountProfile) -> MailAPIAnswer {
+    private static func serverInfo(_ profile: AccountProfile) -> MailAPIAnswer {
         // Clients read the id as a signed 32-bit number.
         let id = Int(ULID(hashing: profile.name).low >> 33)
         return .object([
@@ -39,7 +39,7 @@ enum PostmarkCalls {
         let none: [String] = []
         return .object([
             "MessageID": message.id.uuid, "MessageStream": "outbound", "From": message.sender, "To": to, "Cc": none,
-            "Bcc": none, "Recipients": message.recipients.map(\.address), "ReceivedAt": message.accepted.rfc3339,
+            "Bcc": none, "Recipients": message.recipients.map(\.address), "ReceivedAt": message.acceptedAt.rfc3339,
             "Subject": message.subject, "Tag": labels.first { $0.name == "tag" }?.value ?? "", "Metadata": metadata,
             "Status": isQueued ? "Queued" : "Sent", "MessageEvents": events, "Attachments": none, "TextBody": "",
             "HtmlBody": "", "Body": "", "TrackOpens": false, "TrackLinks": "None", "Sandboxed": false,
@@ -86,14 +86,14 @@ enum PostmarkCalls {
     }
 
     /// Removes suppressions. As at Postmark, those caused by a complaint cannot be removed.
-    private static func remove(_ call: CallContext) async throws -> MailAPIAnswer {
+    private static func removeSuppressions(_ call: CallContext) async throws -> MailAPIAnswer {
         var body = try call.body()
         var addresses: [String] = []
         for var entry in try body.objects("Suppressions") + body.objects("suppressions") {
             addresses.append(try entry.text("EmailAddress") ?? entry.text("emailAddress") ?? "")
-            try entry.end()
+            try entry.rejectUnreadFields()
         }
-        try body.end()
+        try body.rejectUnreadFields()
         guard (1...50).contains(addresses.count) else {
             throw RequestError(.malformed, "Suppressions", "expected 1 to 50 addresses")
         }

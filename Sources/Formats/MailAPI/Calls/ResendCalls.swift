@@ -13,14 +13,14 @@ enum ResendCalls {
             .init("GET", "/suppressions", suppressions),
             .init("POST", "/suppressions", rejected: AccountCall.cannotAddSuppressions),
             .init("POST", "/suppressions/batch/add", rejected: AccountCall.cannotAddSuppressions),
-            .init("POST", "/suppressions/batch/remove", removeMany),
+            .init("POST", "/suppressions/batch/remove", removeSuppressions),
             .init("GET", "/suppressions/*") {
                 .object(describe(try await suppression($0)).adding("object", "suppression"))
             },
             .init("DELETE", "/suppressions/*") { call in
                 let entry = try await suppression(call)
                 try await call.account.remove([entry])
-                return .object(deleted(entry))
+                return .object(deletionResult(entry))
             },
         ]
     }
@@ -62,14 +62,14 @@ enum ResendCalls {
         return .object([
             "object": "email", "id": message.id.uuid, "message_id": message.messageID, "from": message.sender,
             "to": message.recipients.map(\.address), "cc": none, "bcc": none, "reply_to": none,
-            "subject": message.subject, "html": nil, "text": nil, "created_at": date(message.accepted),
+            "subject": message.subject, "html": nil, "text": nil, "created_at": date(message.acceptedAt),
             "scheduled_at": message.scheduledFor.map(date), "last_event": lastEvent(of: message), "tags": tags,
         ])
     }
 
     /// Resend's `last_event`. With several recipients, it is the state that most needs the sender's attention.
     private static func lastEvent(of message: SentMessage) -> String {
-        if message.recipients.contains(where: { $0.complained != nil }) { return "complained" }
+        if message.recipients.contains(where: { $0.complainedAt != nil }) { return "complained" }
         let events: [(state: SentMessage.State, name: String)] = [
             (.bounced, "bounced"), (.expired, "failed"), (.cancelled, "canceled"), (.deferred, "delivery_delayed"),
             (.scheduled, "scheduled"), (.waiting, "queued"), (.held, "queued"), (.delivered, "delivered"),
@@ -91,7 +91,7 @@ enum ResendCalls {
         ]
     }
 
-    private static func deleted(_ entry: SuppressedAddress) -> JSON {
+    private static func deletionResult(_ entry: SuppressedAddress) -> JSON {
         ["object": "suppression", "id": id(entry), "deleted": true]
     }
 
@@ -102,9 +102,9 @@ enum ResendCalls {
     }
 
     private static func suppression(_ call: CallContext) async throws -> SuppressedAddress {
-        if call.subject.contains(bytes: "@") { return try await call.suppression() }
-        guard let entry = try await find(ids: [call.subject], call).first else {
-            throw RequestError.notSuppressed(call.subject)
+        if call.lastPathParameter.contains(bytes: "@") { return try await call.suppression() }
+        guard let entry = try await find(ids: [call.lastPathParameter], call).first else {
+            throw RequestError.notSuppressed(call.lastPathParameter)
         }
         return entry
     }
@@ -114,13 +114,13 @@ enum ResendCalls {
         return try await call.account.suppressions().filter { wanted.contains(id($0)) }
     }
 
-    private static func removeMany(_ call: CallContext) async throws -> MailAPIAnswer {
+    private static func removeSuppressions(_ call: CallContext) async throws -> MailAPIAnswer {
         var body = try call.body()
         let (addresses, ids) = (try body.texts("emails"), try body.texts("ids"))
-        try body.end()
+        try body.rejectUnreadFields()
         guard addresses.isEmpty != ids.isEmpty else { throw RequestError(.malformed, "expected either emails or ids") }
         let found = ids.isEmpty ? try await call.account.suppressions(of: addresses) : try await find(ids: ids, call)
         try await call.account.remove(found)
-        return .object(["data": found.map(deleted)])
+        return .object(["data": found.map(deletionResult)])
     }
 }

@@ -9,13 +9,13 @@ struct SendQuota {
     let perDay: Double
     /// The rate is at least 1, as at SES, because some clients round it down.
     let perSecond: Double
-    let sent: Double
+    let sentInLastDay: Double
 
     init(_ account: any Account) async {
         let hourly = account.profile.hourlyLimit.map { Double($0) }
         perDay = hourly.map { $0 * 24 } ?? -1
         perSecond = hourly.map { max(1, ($0 / 3600).rounded(.down)) } ?? SendQuota.unlimitedRate
-        sent = Double(await account.sentInLastDay())
+        sentInLastDay = Double(await account.recipientCountInLastDay())
     }
 }
 
@@ -47,7 +47,7 @@ enum SESCalls {
     private static func account(_ call: CallContext) async -> MailAPIAnswer {
         let quota = await SendQuota(call.account)
         let figures: JSON = [
-            "Max24HourSend": quota.perDay, "MaxSendRate": quota.perSecond, "SentLast24Hours": quota.sent,
+            "Max24HourSend": quota.perDay, "MaxSendRate": quota.perSecond, "SentLast24Hours": quota.sentInLastDay,
         ]
         return .object([
             "SendQuota": figures, "SendingEnabled": true, "ProductionAccessEnabled": true,
@@ -73,7 +73,7 @@ enum SESCalls {
             }
         }
         let (after, limit) = (try body.text("NextToken"), try body.integer("PageSize"))
-        try body.end()
+        try body.rejectUnreadFields()
         return identities(names, after: after, limit: limit)
     }
 
@@ -90,11 +90,12 @@ enum SESCalls {
     }
 
     private static func identity(_ call: CallContext) throws -> MailAPIAnswer {
-        guard call.account.maySend(as: call.subject) else {
-            throw RequestError(.notFound, "Email identity \(call.subject) does not exist.")
+        guard call.account.maySend(as: call.lastPathParameter) else {
+            throw RequestError(.notFound, "Email identity \(call.lastPathParameter) does not exist.")
         }
         return .object([
-            "IdentityType": type(of: call.subject), "VerifiedForSendingStatus": true, "VerificationStatus": "SUCCESS",
+            "IdentityType": type(of: call.lastPathParameter), "VerifiedForSendingStatus": true,
+            "VerificationStatus": "SUCCESS",
             "FeedbackForwardingStatus": true, "Policies": [String: String](), "Tags": [String](),
         ])
     }
@@ -103,7 +104,7 @@ enum SESCalls {
 
     private static func insights(_ message: SentMessage) -> MailAPIAnswer {
         let insights = message.recipients.map { recipient -> JSON in
-            let send: JSON = ["Type": "SEND", "Timestamp": message.accepted.unixSeconds]
+            let send: JSON = ["Type": "SEND", "Timestamp": message.acceptedAt.unixSeconds]
             return ["Destination": recipient.address, "Events": [send] + message.events(of: recipient).map(describe)]
         }
         let tags = message.labelPairs.map { label -> JSON in ["Name": label.name, "Value": label.value] }

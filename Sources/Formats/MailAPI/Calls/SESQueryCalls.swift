@@ -7,20 +7,21 @@ enum SESQueryCalls {
     typealias Action = @Sendable (Parameters, any Account) async throws -> String
 
     /// Larger forms are assumed to be send requests. The limit fits a template that percent-encoding has tripled in size.
-    private static let maximumForm = 2 << 20
+    private static let maximumFormBytes = 2 << 20
 
     private static var actions: [String: Action] {
         [
             "GetSendQuota": { _, account in
                 let quota = await SendQuota(account)
                 return element("Max24HourSend", "\(quota.perDay)") + element("MaxSendRate", "\(quota.perSecond)")
-                    + element("SentLast24Hours", "\(quota.sent)")
+                    + element("SentLast24Hours", "\(quota.sentInLastDay)")
             },
             "GetAccountSendingEnabled": { _, _ in element("Enabled", "true") },
             "ListIdentities": { try identities($0, $1) },
             "ListVerifiedEmailAddresses": { _, account in
                 element(
-                    "VerifiedEmailAddresses", members(account.profile.identities.filter { $0.contains(bytes: "@") }))
+                    "VerifiedEmailAddresses",
+                    xmlMemberElements(account.profile.identities.filter { $0.contains(bytes: "@") }))
             },
             "GetIdentityVerificationAttributes": { parameters, account in
                 let names = parameters.filter { $0.name.hasPrefix(bytes: "Identities.member.") }.map(\.value)
@@ -46,7 +47,7 @@ enum SESQueryCalls {
     }
 
     private static func form(of request: MailAPIRequest) -> Parameters {
-        guard request.method == "POST", request.body.count <= maximumForm else { return [] }
+        guard request.method == "POST", request.body.count <= maximumFormBytes else { return [] }
         // Look for `Action` in the first 64 KiB, so that send requests are not parsed twice. Clients put it near the start.
         let text = request.body.withBytes(0..<min(request.body.count, 64 << 10)) { String(decoding: $0, as: UTF8.self) }
         guard text.contains(bytes: "Action="), !text.contains(bytes: "Action=Send"),
@@ -65,13 +66,15 @@ enum SESQueryCalls {
         }
         let limit = try CallContext.number(parameters.value("MaxItems"), "MaxItems", in: 1...1000) ?? 1000
         let page = Page(names, after: parameters.value("NextToken"), limit: limit) { $0 }
-        return element("Identities", members(page.items))
+        return element("Identities", xmlMemberElements(page.items))
             + (page.next.map { element("NextToken", $0.xmlEscaped) } ?? "")
     }
 
     static func element(_ name: String, _ content: String) -> String { "<\(name)>\(content)</\(name)>" }
 
-    private static func members(_ texts: [String]) -> String { texts.map { element("member", $0.xmlEscaped) }.joined() }
+    private static func xmlMemberElements(_ texts: [String]) -> String {
+        texts.map { element("member", $0.xmlEscaped) }.joined()
+    }
 
     private static func answer(_ action: String, _ result: String, id: ULID) -> MailAPIAnswer {
         let content = element("\(action)Result", result) + element("ResponseMetadata", element("RequestId", id.uuid))

@@ -15,14 +15,14 @@ enum SESTemplateCalls {
             .init("POST", "/v2/email/templates") { try await save($0, isNew: true) },
             .init("PUT", "/v2/email/templates/*") { try await save($0, isNew: false) },
             .init("GET", "/v2/email/templates/*") { call in
-                let content = try await template(call.subject, call.account)
+                let content = try await template(call.lastPathParameter, call.account)
                 let parts = ([:] as JSON).adding("Subject", content.subject).adding("Text", content.text).adding(
                     "Html", content.html)
-                return .object(["TemplateName": call.subject, "TemplateContent": parts])
+                return .object(["TemplateName": call.lastPathParameter, "TemplateContent": parts])
             },
             .init("DELETE", "/v2/email/templates/*") { call in
-                _ = try await template(call.subject, call.account)
-                try await call.account.removeTemplate(call.subject)
+                _ = try await template(call.lastPathParameter, call.account)
+                try await call.account.removeTemplate(call.lastPathParameter)
                 return .object([:])
             },
         ]
@@ -30,15 +30,15 @@ enum SESTemplateCalls {
 
     private static func save(_ call: CallContext, isNew: Bool) async throws -> MailAPIAnswer {
         var body = try call.body()
-        let name = isNew ? try body.text("TemplateName") ?? "" : call.subject
+        let name = isNew ? try body.text("TemplateName") ?? "" : call.lastPathParameter
         guard var parts = try body.object("TemplateContent") else {
             throw RequestError(.malformed, "TemplateContent", "is missing")
         }
         let content = try TemplateContent(
             dialect: .ses, subject: parts.text("Subject"), text: parts.text("Text"), html: parts.text("Html"))
         body.ignore("Tags")
-        try parts.end()
-        try body.end()
+        try parts.rejectUnreadFields()
+        try body.rejectUnreadFields()
         try await call.account.saveTemplate(name, content, isNew: isNew)
         return .object([:])
     }
@@ -57,7 +57,8 @@ enum SESTemplateCalls {
                 ]
                 return Calls.element(
                     "Template",
-                    parts.compactMap { name, text in text.map { Calls.element(name, $0.xmlLines) } }.joined())
+                    parts.compactMap { name, text in text.map { Calls.element(name, $0.xmlEscapedKeepingLineBreaks) } }
+                        .joined())
             },
             // In SES v1, deleting a template that does not exist succeeds.
             "DeleteTemplate": { parameters, account in
@@ -107,7 +108,7 @@ enum SESTemplateCalls {
 
 extension String {
     /// The text escaped as XML element content, keeping its line breaks and tabs.
-    fileprivate var xmlLines: String {
+    fileprivate var xmlEscapedKeepingLineBreaks: String {
         escapingScalars { "\t\n\r".unicodeScalars.contains($0) ? "&#\($0.value);" : String($0).xmlEscaped }
     }
 }

@@ -3,29 +3,30 @@ internal import Primitives
 /// The routes of SendGrid's v3 API that send no mail.
 enum SendGridCalls {
     static let routes: [AccountCall.Route] =
-        general + list("bounces", isComplaint: false) + list("spam_reports", isComplaint: true)
-        + ["blocks", "invalid_emails", "unsubscribes"].flatMap(emptyList)
+        generalRoutes + suppressionRoutes("bounces", isComplaint: false)
+        + suppressionRoutes("spam_reports", isComplaint: true)
+        + ["blocks", "invalid_emails", "unsubscribes"].flatMap(emptySuppressionRoutes)
 
     private static let scopes = [
         "mail.send", "mail.batch.create", "mail.batch.read", "user.scheduled_sends.create", "messages.read",
         "suppression.bounces.read", "suppression.bounces.delete", "suppression.spam_reports.read",
         "suppression.spam_reports.delete",
     ]
-    private static let noStoredStatus =
+    private static let noStoredStatusReason =
         "scheduled_sends: a cancellation takes effect at once, so it cannot be listed, changed or undone"
 
-    private static var general: [AccountCall.Route] {
+    private static var generalRoutes: [AccountCall.Route] {
         [
             .init("GET", "/v3/scopes") { _ in .object(["scopes": scopes]) },
             .init("GET", "/v3/messages/*") { describe(try await $0.message(), key: $0.account.profile.name) },
             // Baton generates batch ids but does not store them, so it accepts any text as a batch id.
             .init("POST", "/v3/mail/batch") { .object(["batch_id": $0.requestID.description], status: 201) },
-            .init("GET", "/v3/mail/batch/*") { .object(["batch_id": $0.subject]) },
+            .init("GET", "/v3/mail/batch/*") { .object(["batch_id": $0.lastPathParameter]) },
             .init("POST", "/v3/user/scheduled_sends", cancel),
-            .init("GET", "/v3/user/scheduled_sends", rejected: noStoredStatus),
-            .init("GET", "/v3/user/scheduled_sends/*", rejected: noStoredStatus),
-            .init("PATCH", "/v3/user/scheduled_sends/*", rejected: noStoredStatus),
-            .init("DELETE", "/v3/user/scheduled_sends/*", rejected: noStoredStatus),
+            .init("GET", "/v3/user/scheduled_sends", rejected: noStoredStatusReason),
+            .init("GET", "/v3/user/scheduled_sends/*", rejected: noStoredStatusReason),
+            .init("PATCH", "/v3/user/scheduled_sends/*", rejected: noStoredStatusReason),
+            .init("DELETE", "/v3/user/scheduled_sends/*", rejected: noStoredStatusReason),
         ]
     }
 
@@ -34,7 +35,7 @@ enum SendGridCalls {
     private static func cancel(_ call: CallContext) async throws -> MailAPIAnswer {
         var body = try call.body()
         let (batch, status) = (try body.text("batch_id") ?? "", try body.text("status"))
-        try body.end()
+        try body.rejectUnreadFields()
         guard (1...1000).contains(batch.utf8.count) else {
             throw RequestError(.malformed, "batch_id", "expected the id from POST /v3/mail/batch")
         }
@@ -49,7 +50,7 @@ enum SendGridCalls {
     private static func describe(_ message: SentMessage, key: String) -> MailAPIAnswer {
         let recipient = message.recipients.first
         let outcome = recipient?.state ?? .waiting
-        let processed: JSON = ["event_name": "processed", "processed": message.accepted.rfc3339]
+        let processed: JSON = ["event_name": "processed", "processed": message.acceptedAt.rfc3339]
         let events = [processed] + (recipient.map(message.events) ?? []).map { describe($0) }
         let labels = message.labelPairs
         let arguments = Dictionary(labels.filter { $0.name != "category" && $0.name != "batch_id" }) { $1 }
@@ -80,13 +81,13 @@ enum SendGridCalls {
 
     // MARK: Suppressions
 
-    private static func list(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
+    private static func suppressionRoutes(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
         let path = "/v3/suppression/" + name
         return [
             .init("GET", path) { try await page($0, isComplaint: isComplaint) },
-            .init("DELETE", path) { try await removeMany($0, isComplaint: isComplaint) },
+            .init("DELETE", path) { try await removeSuppressions($0, isComplaint: isComplaint) },
             .init("GET", path + "/*") { call in
-                let found = try await call.account.suppressions(of: [call.subject])
+                let found = try await call.account.suppressions(of: [call.lastPathParameter])
                 return .list(found.filter { $0.isComplaint == isComplaint }.map { describe($0) })
             },
             .init("DELETE", path + "/*") { call in
@@ -96,13 +97,13 @@ enum SendGridCalls {
         ]
     }
 
-    private static func emptyList(_ name: String) -> [AccountCall.Route] {
+    private static func emptySuppressionRoutes(_ name: String) -> [AccountCall.Route] {
         let path = "/v3/suppression/" + name
         return [
             .init("GET", path) { _ in .list([]) },
             .init("DELETE", path) { _ in MailAPIAnswer(status: 204) },
             .init("GET", path + "/*") { _ in .list([]) },
-            .init("DELETE", path + "/*") { throw RequestError.notSuppressed($0.subject) },
+            .init("DELETE", path + "/*") { throw RequestError.notSuppressed($0.lastPathParameter) },
         ]
     }
 
@@ -127,10 +128,10 @@ enum SendGridCalls {
         return true
     }
 
-    private static func removeMany(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
+    private static func removeSuppressions(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
         var body = try call.body()
         let (isAll, addresses) = (try body.boolean("delete_all") ?? false, try body.texts("emails"))
-        try body.end()
+        try body.rejectUnreadFields()
         guard isAll == addresses.isEmpty else {
             throw RequestError(.malformed, "delete_all", "expected either \"delete_all\": true or emails")
         }

@@ -3,7 +3,7 @@ internal import Primitives
 /// A file in a message.
 struct Attachment: Sendable {
     /// The limit for file names and content IDs, in bytes.
-    private static let maximumName = 1024
+    private static let maximumNameBytes = 1024
 
     private(set) var name = ""
     /// The media type as the request gives it, perhaps with parameters.
@@ -29,15 +29,16 @@ struct Attachment: Sendable {
         try setName(name ?? "")
         let parsed = try MediaType(self.type, content.field)
         isUTF8Text =
-            parsed.name.hasPrefix("text/") && parsed["charset"] == nil && !content.lines.isASCII && content.isUTF8
+            parsed.name.hasPrefix("text/") && parsed["charset"] == nil && !content.lineStatistics.isASCII
+            && content.isUTF8
         guard let contentID, !contentID.isEmpty else { return }
         let id = contentID.removing(prefix: "<")?.removing(suffix: ">") ?? contentID
         self.contentID = try HeaderText.unfolded(
-            id, "the content ID of \(content.field)", limit: Attachment.maximumName)
+            id, "the content ID of \(content.field)", limit: Attachment.maximumNameBytes)
     }
 
     mutating func setName(_ new: String) throws(RequestError) {
-        name = try HeaderText.unfolded(new, "the file name of \(content.field)", limit: Attachment.maximumName)
+        name = try HeaderText.unfolded(new, "the file name of \(content.field)", limit: Attachment.maximumNameBytes)
     }
 }
 
@@ -70,7 +71,7 @@ extension MailRequest {
         guard let part = html, used != original else { return }
         var variables = Variables(Placeholders(references.map(\.name)), part.field)
         for (name, value) in references { variables.set(name, value) }
-        var (reader, bytes) = (FilledText.Reader(try FilledText(part, variables)), [UInt8]())
+        var (reader, bytes) = (SubstitutedText.Reader(try SubstitutedText(part, variables)), [UInt8]())
         while let piece = reader.next() { bytes += piece }
         html = try MessagePart(text: BodyText(bytes), part.field)
     }

@@ -21,7 +21,7 @@ package struct BulkMail: Sendable {
     private let placeholders: [String]
     private let library: TemplateLibrary
     /// Values for the unsubscribe placeholders. They override a contact's attributes, which may hold another provider's link.
-    private let links: [(name: String, value: TemplateValue)]
+    private let unsubscribeLinkValues: [(name: String, value: TemplateValue)]
 
     /// - Parameter name: The template's name, for errors.
     package init(
@@ -29,34 +29,36 @@ package struct BulkMail: Sendable {
     ) {
         (self.from, self.list, self.name, dialect) = (from, list, name, content.dialect)
         library = TemplateLibrary(isForBroadcast: true) { wanted, _ in wanted == name ? content : layout }
-        links = [Dialect.baton, dialect].flatMap(\.unsubscribeNames).map { ($0.key.lowercased(), .text($0.value)) }
+        unsubscribeLinkValues = [Dialect.baton, dialect].flatMap(\.unsubscribeNames).map {
+            ($0.key.lowercased(), .text($0.value))
+        }
         let own: [Dialect: [String]] = [
             .mailgun: MailgunOptions.unsubscribePlaceholders, .sendgrid: SendGridAPI.unsubscribePlaceholders,
         ]
-        placeholders = [TrackingOptions.placeholder] + (own[dialect] ?? []) + dialect.unsubscribeNames.values
+        placeholders = [TrackingOptions.unsubscribePlaceholder] + (own[dialect] ?? []) + dialect.unsubscribeNames.values
     }
 
     /// Builds the message for one recipient. If the template has no unsubscribe placeholder, the link is added as a footer.
-    package func call(to address: String, _ values: [(name: String, value: TemplateValue)], maximumSize: Int)
+    package func makeMailCall(to address: String, _ values: [(name: String, value: TemplateValue)], maximumSize: Int)
         throws(RequestError) -> MailCall
     {
         var mail = MailRequest()
-        (mail.from, mail.replyTo) = try (Mailbox.one(from, "from"), Mailbox.list(replyTo, "replyTo"))
+        (mail.from, mail.replyTo) = try (Mailbox.parseSingle(from, "from"), Mailbox.parseList(replyTo, "replyTo"))
         mail.to = [try Mailbox(address: address, "to")]
-        (mail.template.library, mail.template.values) = (library, values + links)
+        (mail.template.library, mail.template.values) = (library, values + unsubscribeLinkValues)
         mail.template.setName(name, "template")
         mail.addTags(tags)
         (mail.priority, mail.needsUnsuppressedRecipient) = (-4, true)
         (mail.tracking.opens, mail.tracking.clicks) = (trackOpens, trackClicks.map { $0 ? .html : .none })
         try mail.tracking.setList(list, "list")
         mail.tracking.footer = .init()
-        (mail.unsubscribePlaceholders, mail.template.derivesText) = (placeholders, true)
-        mail.headers = listFields(domain: mail.from?.address.withASCIIDomain.domainKey ?? "")
+        (mail.unsubscribePlaceholders, mail.template.derivesTextFromHTML) = (placeholders, true)
+        mail.headers = listHeaderFields(domain: mail.from?.address.withASCIIDomain.domainKey ?? "")
         return try MailCall(mail, maximumMessageSize: maximumSize)
     }
 
     /// `List-Id` (RFC 2919), `Precedence`, which stops automatic replies (RFC 3834 §2), and Gmail's `Feedback-ID`.
-    private func listFields(domain: String) -> [NamedValue] {
+    private func listHeaderFields(domain: String) -> [NamedValue] {
         func digest(_ text: String) -> String { hexadecimal(Array(SHA256.hash(Array(text.utf8)).prefix(5))) }
         let isAtom = list.unicodeScalars.allSatisfy { $0.isASCII && ($0.properties.isXIDContinue || $0 == "-") }
         // Gmail requires the sender ID in `Feedback-ID` to have 5 to 15 characters.
@@ -70,13 +72,14 @@ package struct BulkMail: Sendable {
     /// Renders the template for one recipient, and looks for mistakes in the result.
     package func review(_ values: [(name: String, value: TemplateValue)]) throws(RequestError) -> ContentReview {
         ContentReview(
-            try library.render(name, version: nil, values + links, field: "template").output, placeholders: placeholders
+            try library.render(name, version: nil, values + unsubscribeLinkValues, field: "template").output,
+            placeholders: placeholders
         )
     }
 
     /// The first merge tag of Mailchimp (`*|FNAME|*`) or Mailgun (`%recipient.name%`) in a template, which recipients
     /// would see unreplaced.
-    package static func foreignTag(in content: TemplateContent) -> String? {
+    package static func foreignMergeTag(in content: TemplateContent) -> String? {
         let marks = [("*|", "|*"), ("%recipient.", "%")]
         return TemplatePart.allCases.lazy.compactMap { content[$0] }.compactMap { source in
             ContentReview.firstTag(in: source, between: marks) { !$0.contains { $0 <= 0x20 } }

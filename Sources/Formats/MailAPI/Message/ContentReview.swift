@@ -5,17 +5,17 @@ internal import Tracking
 /// The likely mistakes in one rendered message of a broadcast.
 package struct ContentReview: Sendable {
     /// Other services' merge tag delimiters. The last pair is Baton's `{{ }}`, percent-encoded in a link by an HTML editor.
-    private static let marks = [
+    private static let mergeTagDelimiters = [
         ("{%", "%}"), ("{$", "}"), ("${", "}"), ("<%", "%>"), ("[%", "%]"), ("[[", "]]"), ("$[", "]$"),
         ("%7B%7B", "%7D%7D"),
     ]
-    private static let maximumTag = 80
+    private static let maximumTagLength = 80
     /// Campaign Monitor's tags, which are elements or words in brackets.
-    private static let elements = ["unsubscribe", "webversion", "preferences", "forwardtoafriend"]
-    private static let words = elements + ["firstname", "lastname", "fullname"]
+    private static let campaignMonitorElements = ["unsubscribe", "webversion", "preferences", "forwardtoafriend"]
+    private static let campaignMonitorTagNames = campaignMonitorElements + ["firstname", "lastname", "fullname"]
 
     /// The template variables that are printed but have no value.
-    package let missing: [String]
+    package let missingVariables: [String]
     package let isEmpty: Bool
     /// The target of a broken unsubscribe link: another service's merge tag, or a variable without a value.
     package let deadUnsubscribeLink: String?
@@ -30,38 +30,40 @@ package struct ContentReview: Sendable {
         let source = Array(part(.html).utf8)
         let html = HTMLText(source)
         let (subject, body) = (part(.subject), part(.text) + "\n" + html.text)
-        missing = output.missing
+        missingVariables = output.missingVariables
         isEmpty = !html.hasImage && body.unicodeScalars.allSatisfy(\.properties.isWhitespace)
-        let dead = html.links.filter { !$0.contains(bytes: ":") }.map { $0.truncated(toBytes: Self.maximumTag) }
+        let dead = html.links.filter { !$0.contains(bytes: ":") }.map { $0.truncated(toBytes: Self.maximumTagLength) }
         // Detect empty link targets, which result from template variables that have no value.
         let lacksTarget = HTMLScanner(source).lazy.flatMap(\.attributes).contains { attribute in
             guard attribute.name == "href" else { return false }
             let target = source[attribute.value].filter { $0 > 0x20 }
             return ["", "http://", "https://"].contains(String(decoding: target, as: UTF8.self))
         }
-        let unfilled: [String] = lacksTarget || !dead.isEmpty ? output.missing.map { "{{\($0)}}" } : []
+        let unfilled: [String] = lacksTarget || !dead.isEmpty ? output.missingVariables.map { "{{\($0)}}" } : []
         deadUnsubscribeLink = (dead + unfilled).first { link in
             ["unsub", "optout", "opt_out"].contains { link.lowercased().contains(bytes: $0) }
         }
         if isEmpty { faults.append("has an empty body") }
         if subject.isEmpty { faults.append("has an empty subject") }
         if let link = dead.first { faults.append("has a link to \(link), which is not a complete URL") }
-        let element = HTMLScanner(source).first { Self.elements.contains($0.name) }.map { "<\($0.name)>" }
-        for case let tag? in [Self.foreignTag(in: subject + "\n" + body), element] where tag != dead.first {
+        let element = HTMLScanner(source).first { Self.campaignMonitorElements.contains($0.name) }.map {
+            "<\($0.name)>"
+        }
+        for case let tag? in [Self.foreignMergeTag(in: subject + "\n" + body), element] where tag != dead.first {
             faults.append("contains \(tag), which a broadcast does not fill in")
         }
     }
 
-    private static func foreignTag(in text: String) -> String? {
+    private static func foreignMergeTag(in text: String) -> String? {
         func isWord(_ name: [UInt8]) -> Bool { name.allSatisfy { (0x61...0x7a).contains($0 | 0x20) || $0 == 0x5f } }
         func spelling(_ name: some Collection<UInt8>) -> String { String(decoding: name, as: UTF8.self).lowercased() }
-        if let tag = firstTag(in: text, between: marks, { !$0.contains(0x0a) }) { return tag }
+        if let tag = firstTag(in: text, between: mergeTagDelimiters, { !$0.contains(0x0a) }) { return tag }
         // Do not mistake percent-encoded URLs or ordinary words in brackets for merge tags.
         return firstTag(in: text, between: [("%", "%")]) {
             isWord($0) && UInt8(spelling($0.prefix(2)), radix: 16) == nil
         }
             ?? firstTag(in: text, between: [("[", "]")]) {
-                isWord($0) && ($0.contains(0x5f) || words.contains(spelling($0)))
+                isWord($0) && ($0.contains(0x5f) || campaignMonitorTagNames.contains(spelling($0)))
                     || spelling($0).contains(bytes: "fallback=")
             }
     }
@@ -73,7 +75,7 @@ package struct ContentReview: Sendable {
             var position = 0
             while let found = start.firstRange(in: bytes, from: position) {
                 position = found.upperBound
-                let rest = Array(bytes[position...].prefix(maximumTag))
+                let rest = Array(bytes[position...].prefix(maximumTagLength))
                 let name = Array(rest.prefix(end.firstRange(in: rest)?.lowerBound ?? 0))
                 if !name.isEmpty, isName(name) { return opening + String(decoding: name, as: UTF8.self) + closing }
             }

@@ -5,11 +5,12 @@ enum HeaderText {
     private static let maximumLineLength = FoldedField.maximumLineLength
 
     /// The limit for a field's value, in bytes.
-    static let maximumValue = 64 << 10
+    static let maximumValueBytes = 64 << 10
 
     /// Removes the folds (RFC 5322 §2.2.3). Any other line end would start a new field, and is rejected like other control
     /// characters.
-    static func unfolded(_ text: String, _ field: String, limit: Int = maximumValue) throws(RequestError) -> String {
+    static func unfolded(_ text: String, _ field: String, limit: Int = maximumValueBytes) throws(RequestError) -> String
+    {
         guard text.utf8.count <= limit else { throw .tooLong(field, limit: limit) }
         guard text.utf8.contains(where: { $0 < 0x20 || $0 == 0x7f }) else { return text }
         var result: [UInt8] = []

@@ -2,18 +2,18 @@ internal import Primitives
 
 /// Converts every line ending to CRLF, as SMTP requires (RFC 5321 §2.3.8), in a text that arrives in pieces.
 struct LineEnds: Sendable {
-    private var endsWithReturn = false
+    private var endsWithCarriageReturn = false
 
     mutating func normalized(_ piece: [UInt8]) -> [UInt8] {
         var result: [UInt8] = []
         result.reserveCapacity(piece.count + piece.count / 32 + 1)
         LineEnds.split(piece) { text, end in
             if !text.isEmpty { result += text }
-            if end == 0x0d || end == 0x0a && !(endsWithReturn && text.isEmpty) {
+            if end == 0x0d || end == 0x0a && !(endsWithCarriageReturn && text.isEmpty) {
                 result.append(0x0d)
                 result.append(0x0a)
             }
-            endsWithReturn = end == 0x0d
+            endsWithCarriageReturn = end == 0x0d
         }
         return result
     }

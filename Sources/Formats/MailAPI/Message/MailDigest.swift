@@ -2,13 +2,13 @@ internal import Primitives
 
 extension MailCall {
     /// If a request's messages exceed this size in total, copies reuse the hashes of shared parts, because rehashing is too slow.
-    private static let maximumHashed = 64 << 20
+    private static let maximumRehashedBytes = 64 << 20
 
     /// One digest for each message, which is the same when the request is sent again; empty for an invalid message.
     package var digests: [[UInt8]] {
         messages.map { message in
             guard case .success(let mail) = message else { return [] }
-            return mail.digest(usingPartHashes: mail.isCopy && size > MailCall.maximumHashed)
+            return mail.digest(usingPartHashes: mail.isCopy && size > MailCall.maximumRehashedBytes)
         }
     }
 }
@@ -25,15 +25,15 @@ extension MailRequest {
         }
         func add(text part: MessagePart?) {
             // `check` has made sure that every placeholder has a value.
-            guard let part, let text = try? FilledText(part, variables) else { return add([]) }
+            guard let part, let text = try? SubstitutedText(part, variables) else { return add([]) }
             if usingPartHashes {
-                for name in text.placeholders.keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
+                for name in text.placeholderCounts.keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
                     add(variables?.value(of: name) ?? [])
                 }
                 return add(part.hash)
             }
             add(length: text.count)
-            var reader = FilledText.Reader(text)
+            var reader = SubstitutedText.Reader(text)
             while let piece = reader.next() { hash.update(piece) }
         }
         func add(file part: MessagePart) {
@@ -50,7 +50,7 @@ extension MailRequest {
             add(Array("\(attachment.name)/\(attachment.type)/\(attachment.contentID ?? "")".utf8))
         }
         for part in attachments.map(\.content) + [raw?.message].compactMap(\.self) { add(file: part) }
-        for segment in entity {
+        for segment in rawSegments {
             switch segment {
             case .verbatim(let part): add(file: part)
             case .text(_, _, let part): add(text: part)

@@ -5,16 +5,16 @@ package import Tracking
 /// A message that an application wants to send, in any API.
 package struct MailRequest: Sendable {
     /// Which suppressions the message ignores. Only suppressions caused by mail from the same API key can be bypassed.
-    package struct Bypass: Sendable {
+    package struct SuppressionBypass: Sendable {
         package var bounces = false
         package var complaints = false
         package var unsubscribes = false
     }
 
     /// The prefix of a generated `batch_id`, which groups the copies of one request.
-    package static let copiesBatchPrefix = "copies-"
+    package static let copyBatchIDPrefix = "copies-"
     /// The limit for all header fields together, in bytes.
-    static let maximumHeader = 1 << 20
+    static let maximumHeaderBytes = 1 << 20
     static let maximumLabelBytes = 16 << 10
     static let maximumLabels = 200
     private static let maximumAttachments = 1000
@@ -42,7 +42,7 @@ package struct MailRequest: Sendable {
     /// A complete MIME message. It supplies the content, and its header fields take precedence over the request's.
     var raw: RawMail?
     /// The content of a personalized raw message, split into verbatim segments and texts that may have placeholders.
-    var entity: [RawMail.Segment] = []
+    var rawSegments: [RawMail.Segment] = []
 
     /// Mailgun's `recipient-variables`, which ask for a copy for each recipient.
     var personalization: Personalization?
@@ -59,9 +59,9 @@ package struct MailRequest: Sendable {
     /// The name and value of each label whose value is encoded JSON.
     var jsonLabels: Set<[String]> = []
     /// SendGrid's `batch_id`, which is a label but no metadata.
-    var batch: String?
+    var batchID: String?
     /// Whether the labels have filled a template.
-    package internal(set) var areLabelsContent = false
+    package internal(set) var areLabelsTemplateData = false
     /// What was ignored, although the message is sent.
     package internal(set) var warnings: [String] = []
     /// The values of the labels that are tags. Reports group mail by tag.
@@ -76,14 +76,14 @@ package struct MailRequest: Sendable {
     package var isTest = false
     /// Whether a test message records `accepted` events, as in Mailgun's test mode.
     package var hasTestEvents = false
-    package var bypass = Bypass()
+    package var bypass = SuppressionBypass()
     /// Whether it is an error if all recipients are suppressed. Most providers accept such a message, and drop it.
     package var needsUnsuppressedRecipient = false
 
     /// The size in bytes of header fields that were read and then dropped. They still count towards the request's limits.
     var discardedBytes = 0
     /// The number of header field names listed so far in Mailgun's `suppress-headers` option.
-    var suppressedNames = 0
+    var suppressedHeaderCount = 0
 
     // Set by `check`.
     package private(set) var originators = Originators(ofStuffed: [])
@@ -92,28 +92,28 @@ package struct MailRequest: Sendable {
     /// The memory that the message takes besides its shared content, in bytes, including `discardedBytes`.
     private(set) var fieldBytes = 0
     /// The cost of reading the content once. One step is 32 bytes of the request, or one byte compared with a placeholder.
-    private(set) var steps = 0
+    private(set) var processingCost = 0
     private var isContentPrepared = false
     /// Whether this is one of the copies of a personalized message, which share their content.
     package private(set) var isCopy = false
 
     // The tracking edits, set by `planTracking`. If set, each recipient gets a separate copy; if nil, the content is unchanged.
-    package internal(set) var plan: TrackingPlan?
+    package internal(set) var trackingPlan: TrackingPlan?
     package internal(set) var list: String?
 
     /// The addresses of `to`, `cc` and `bcc`, without duplicates.
     package var recipients: [Address] {
         var seen: Set<[UInt8]> = []
-        return (to + cc + bcc).map(\.address).filter { seen.insert($0.key).inserted }
+        return (to + cc + bcc).map(\.address).filter { seen.insert($0.comparisonKey).inserted }
     }
 
     /// The `To` field as text, for responses that repeat it.
-    package var toText: String { to.map(\.text).joined(separator: ", ") }
+    package var toHeaderText: String { to.map(\.text).joined(separator: ", ") }
 
     package var sender: Address? { envelopeSender ?? from?.address }
 
     /// Whether the application composed the MIME structure.
-    package var hasRawContent: Bool { raw != nil || !entity.isEmpty }
+    package var hasRawContent: Bool { raw != nil || !rawSegments.isEmpty }
 
     /// Whether the message is raw MIME from the application, which may be malformed.
     package var mayNeedRepair: Bool { raw != nil }
@@ -123,7 +123,7 @@ package struct MailRequest: Sendable {
 
     /// The parts in which variables are substituted.
     var texts: [MessagePart] {
-        [text, html, amp].compactMap(\.self) + alternatives.map(\.part) + entity.compactMap(\.text)
+        [text, html, amp].compactMap(\.self) + alternatives.map(\.part) + rawSegments.compactMap(\.text)
     }
 
     /// - Parameter name: The label name under which the tags are stored: the provider's term for a tag, such as `category`.
@@ -156,8 +156,8 @@ package struct MailRequest: Sendable {
             throw RequestError(.tooLarge, "attachments", "expected at most \(MailRequest.maximumAttachments)")
         }
         // Blank alternatives are dropped, because mail readers show the last one even if it is empty.
-        if amp?.lines.isBlank == true, texts.count > 1 { amp = nil }
-        if html?.lines.isBlank == true, texts.count > 1 { html = nil }
+        if amp?.lineStatistics.isBlank == true, texts.count > 1 { amp = nil }
+        if html?.lineStatistics.isBlank == true, texts.count > 1 { html = nil }
         if text?.count == 0, texts.count > 1 { text = nil }
         try normalizeContentIDs()
     }
@@ -170,7 +170,7 @@ package struct MailRequest: Sendable {
         try renderTemplate()
         try prepareContent()
         try normalizeHeaders()
-        fitLabels()
+        dropOversizedLabels()
         guard labelBytes <= MailRequest.maximumLabelBytes, labels.count <= MailRequest.maximumLabels else {
             throw MailRequest.tooManyLabels
         }
@@ -178,8 +178,10 @@ package struct MailRequest: Sendable {
         originators = Originators(ofStuffed: DotStuffing.stuffed(layout.header + (raw?.header.bytes ?? [])))
         fieldBytes = layout.literalBytes + labelBytes + (variables?.size ?? 0) + 64 * (headers.count + labels.count)
         fieldBytes += discardedBytes
-        steps = layout.sourceBytes / 32
-        if let syntax = variables?.syntax { for part in texts { steps += try part.search(for: syntax).steps } }
+        processingCost = layout.sourceBytes / 32
+        if let syntax = variables?.syntax {
+            for part in texts { processingCost += try part.search(for: syntax).processingCost }
+        }
         size = layout.size.lowerBound
         if size <= maximumSize, layout.size.upperBound > maximumSize {
             size = MessageWriter(layout).measure(upTo: maximumSize)
@@ -192,5 +194,5 @@ package struct MailRequest: Sendable {
 
 extension Address {
     /// A key for comparisons, which is equal for addresses that differ only in the case of their domain.
-    var key: [UInt8] { Array(localPart) + [0x40] + domainKey.utf8 }
+    var comparisonKey: [UInt8] { Array(localPart) + [0x40] + domainKey.utf8 }
 }

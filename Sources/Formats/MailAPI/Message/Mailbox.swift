@@ -4,9 +4,9 @@ package import SMTP
 /// An address with an optional display name (RFC 5322 §3.4).
 package struct Mailbox: Hashable, Sendable {
     /// The limits in bytes for a display name, and for a whole mailbox as it is written.
-    private static let maximumName = 1024
-    private static let maximumText = 8 * maximumName
-    private static let maximumListed = 100_000
+    private static let maximumNameBytes = 1024
+    private static let maximumTextBytes = 8 * maximumNameBytes
+    private static let maximumListLength = 100_000
 
     package private(set) var name = ""
     package let address: Address
@@ -23,14 +23,14 @@ package struct Mailbox: Hashable, Sendable {
     }
 
     mutating func setName(_ new: String, _ field: String) throws(RequestError) {
-        name = try HeaderText.unfolded(new, field, limit: Mailbox.maximumName)
+        name = try HeaderText.unfolded(new, field, limit: Mailbox.maximumNameBytes)
     }
 
     /// Parses a list such as `"Ann, A." <ann@example.com>, bob@example.com`.
-    static func list(_ text: String, _ field: String) throws(RequestError) -> [Mailbox] {
+    static func parseList(_ text: String, _ field: String) throws(RequestError) -> [Mailbox] {
         var mailboxes: [Mailbox] = []
-        for piece in pieces(Array(try HeaderText.unfolded(text, field, limit: .max).utf8)) {
-            guard piece.count <= maximumText else { throw .tooLong(field, limit: maximumText) }
+        for piece in splitAtCommas(Array(try HeaderText.unfolded(text, field, limit: .max).utf8)) {
+            guard piece.count <= maximumTextBytes else { throw .tooLong(field, limit: maximumTextBytes) }
             let addresses = MailboxList.addresses(in: piece)
             // An empty group, such as `undisclosed-recipients:;`, adds no mailbox.
             if addresses.isEmpty, piece.contains(0x3a), piece.last(where: { $0 != 0x20 }) == 0x3b { continue }
@@ -44,19 +44,19 @@ package struct Mailbox: Hashable, Sendable {
         return mailboxes
     }
 
-    static func list(_ texts: [String], _ field: String) throws(RequestError) -> [Mailbox] {
+    static func parseList(_ texts: [String], _ field: String) throws(RequestError) -> [Mailbox] {
         var mailboxes: [Mailbox] = []
         for text in texts {
-            mailboxes += try list(text, field)
-            guard mailboxes.count <= maximumListed else {
-                throw RequestError(.tooLarge, field, "has more than \(maximumListed) addresses")
+            mailboxes += try parseList(text, field)
+            guard mailboxes.count <= maximumListLength else {
+                throw RequestError(.tooLarge, field, "has more than \(maximumListLength) addresses")
             }
         }
         return mailboxes
     }
 
     /// Parses exactly one mailbox; nil if the text is missing or empty.
-    static func one(_ text: String?, _ field: String) throws(RequestError) -> Mailbox? {
+    static func parseSingle(_ text: String?, _ field: String) throws(RequestError) -> Mailbox? {
         guard var text, !text.isEmpty else { return nil }
         // Only one mailbox is expected, so the comma in `Acme, Inc. <shop@example.com>` is part of the name.
         if text.utf8.contains(0x2c), let (name, rest) = text.split(atFirst: "<"),
@@ -64,7 +64,7 @@ package struct Mailbox: Hashable, Sendable {
         {
             text = "\(name.doubleQuoted)<\(rest)"
         }
-        let found = try list(text, field)
+        let found = try parseList(text, field)
         guard found.count == 1 else {
             throw RequestError(.malformed, field, "expected one mail address, got \(found.count)")
         }
@@ -72,7 +72,7 @@ package struct Mailbox: Hashable, Sendable {
     }
 
     /// Splits a list at the commas that separate its mailboxes.
-    private static func pieces(_ text: [UInt8]) -> [[UInt8]] {
+    private static func splitAtCommas(_ text: [UInt8]) -> [[UInt8]] {
         var pieces: [[UInt8]] = [[]]
         var scan = QuoteScan()
         for byte in text {
@@ -84,7 +84,7 @@ package struct Mailbox: Hashable, Sendable {
     private static func end(ofName piece: [UInt8]) -> Int? {
         var scan = QuoteScan()
         return piece.firstIndex { byte in
-            let isPlain = scan.isPlain
+            let isPlain = scan.isAtTopLevel
             _ = scan.consume(byte)
             return byte == 0x3c && isPlain
         }
@@ -111,9 +111,9 @@ private struct QuoteScan {
     private var isQuoted = false
     private var isEscaped = false
     private var isInAngle = false
-    private var depth = 0
+    private var commentDepth = 0
 
-    var isPlain: Bool { !isQuoted && depth == 0 && !isInAngle }
+    var isAtTopLevel: Bool { !isQuoted && commentDepth == 0 && !isInAngle }
 
     /// Advances by one byte, and returns whether it is outside quotes, comments and angle brackets.
     mutating func consume(_ byte: UInt8) -> Bool {
@@ -122,13 +122,13 @@ private struct QuoteScan {
             return false
         }
         switch byte {
-        case 0x5c where isQuoted || depth > 0: isEscaped = true
-        case 0x22 where depth == 0: isQuoted.toggle()
-        case 0x28 where !isQuoted: depth += 1
-        case 0x29 where !isQuoted && depth > 0: depth -= 1
-        case 0x3c where isPlain: isInAngle = true
+        case 0x5c where isQuoted || commentDepth > 0: isEscaped = true
+        case 0x22 where commentDepth == 0: isQuoted.toggle()
+        case 0x28 where !isQuoted: commentDepth += 1
+        case 0x29 where !isQuoted && commentDepth > 0: commentDepth -= 1
+        case 0x3c where isAtTopLevel: isInAngle = true
         case 0x3e where isInAngle && !isQuoted: isInAngle = false
-        default: return isPlain
+        default: return isAtTopLevel
         }
         return false
     }

@@ -5,10 +5,10 @@ struct MessageLayout: Sendable {
     enum Piece: Sendable {
         case literal([UInt8])
         /// A text, which is written with CRLF line endings, in quoted-printable if needed.
-        case text(FilledText)
+        case text(SubstitutedText)
         case base64(MessagePart)
         /// An attached message: unencoded, with CRLF line ends.
-        case lines(MessagePart)
+        case attachedMessage(MessagePart)
         case verbatim(MessagePart)
         /// A whole message, which the pipeline repairs if necessary.
         case raw(MessagePart)
@@ -27,10 +27,10 @@ struct MessageLayout: Sendable {
         pieces = [.literal(header)]
         if let raw = mail.raw {
             pieces.append(.raw(raw.message))
-        } else if mail.entity.isEmpty {
+        } else if mail.rawSegments.isEmpty {
             pieces += try MessageLayout.content(mail, boundary: boundary)
         }
-        for segment in mail.entity {
+        for segment in mail.rawSegments {
             switch segment {
             case .verbatim(let part): pieces.append(.verbatim(part))
             case .text(let type, let fields, let part):
@@ -49,11 +49,11 @@ struct MessageLayout: Sendable {
             switch piece {
             case .literal(let bytes): size += bytes.count
             case .text(let text):
-                size += text.count + text.part.lines.addedBytes
+                size += text.count + text.part.lineStatistics.bytesAddedByCRLF
                 // Quoted-printable takes up to three characters for each byte, plus soft line breaks.
                 if !text.isSevenBit { growth += text.count * 9 / 4 + 8 }
             case .base64(let part): size += (part.count + 2) / 3 * 4 + (part.count + 56) / 57 * 2
-            case .lines(let part): size += part.count + part.lines.addedBytes
+            case .attachedMessage(let part): size += part.count + part.lineStatistics.bytesAddedByCRLF
             case .verbatim(let part), .raw(let part): size += part.count
             }
         }
@@ -71,7 +71,7 @@ struct MessageLayout: Sendable {
             switch piece {
             case .literal: total
             case .text(let text): total + text.part.file.text.range.count
-            case .base64(let part), .lines(let part), .verbatim(let part), .raw(let part):
+            case .base64(let part), .attachedMessage(let part), .verbatim(let part), .raw(let part):
                 total + part.file.text.range.count
             }
         }
@@ -82,8 +82,8 @@ struct MessageLayout: Sendable {
         func add(_ name: String, _ mailboxes: [Mailbox]) throws(RequestError) {
             guard !mailboxes.isEmpty else { return }
             let text = mailboxes.map(\.text).joined(separator: ", ")
-            guard text.utf8.count <= MailRequest.maximumHeader / 2 else {
-                throw .tooLong(name, limit: MailRequest.maximumHeader / 2)
+            guard text.utf8.count <= MailRequest.maximumHeaderBytes / 2 else {
+                throw .tooLong(name, limit: MailRequest.maximumHeaderBytes / 2)
             }
             header += try HeaderText.line(name, text)
         }
@@ -119,7 +119,7 @@ struct MessageLayout: Sendable {
 
     private static func multipart(_ kind: String, _ parts: [[Piece]], _ boundary: String) -> [Piece] {
         let isEightBit = parts.joined().contains {
-            if case .lines(let part) = $0 { !part.lines.isASCII } else { false }
+            if case .attachedMessage(let part) = $0 { !part.lineStatistics.isASCII } else { false }
         }
         let encoding = isEightBit ? "Content-Transfer-Encoding: 8bit\r\n" : ""
         var result = [literal("Content-Type: multipart/\(kind);\r\n boundary=\"\(boundary)\"\r\n\(encoding)\r\n")]
@@ -131,7 +131,7 @@ struct MessageLayout: Sendable {
     private static func leaf(_ type: MediaType, _ part: MessagePart, _ variables: Variables?) throws(RequestError)
         -> [Piece]
     {
-        let text = try FilledText(part, variables)
+        let text = try SubstitutedText(part, variables)
         var type = withCalendarMethod(type, part)
         type["charset"] = text.isSevenBit ? "us-ascii" : "utf-8"
         return [
@@ -144,7 +144,7 @@ struct MessageLayout: Sendable {
         let part = attachment.content
         var type = withCalendarMethod(try MediaType(attachment.type, part.field), part)
         // A composite type cannot be encoded (RFC 2046 §5.2.1), so content that needs an encoding is sent as a plain file.
-        let isMessage = type.name.hasPrefix("message/") && part.lines.fitsSMTP
+        let isMessage = type.name.hasPrefix("message/") && part.lineStatistics.fitsSMTP
         if type.isComposite, !isMessage { type = MediaType(name: MediaTypes.unknown) }
         if attachment.isUTF8Text { type["charset"] = "utf-8" }
         var disposition = attachment.isInline ? "inline" : "attachment"
@@ -155,10 +155,10 @@ struct MessageLayout: Sendable {
         var header =
             try HeaderText.line("Content-Type", type.text) + HeaderText.line("Content-Disposition", disposition)
         if let id = attachment.contentID { header += try HeaderText.line("Content-ID", "<\(id)>") }
-        let encoding = !isMessage ? "base64" : part.lines.isASCII ? "7bit" : "8bit"
+        let encoding = !isMessage ? "base64" : part.lineStatistics.isASCII ? "7bit" : "8bit"
         return [
             .literal(header), literal("Content-Transfer-Encoding: \(encoding)\r\n\r\n"),
-            isMessage ? .lines(part) : .base64(part),
+            isMessage ? .attachedMessage(part) : .base64(part),
         ]
     }
 

@@ -5,18 +5,18 @@ internal import Synchronization
 /// message share one instance, so it is validated, searched, hashed and encoded only once.
 final class MessagePart: Sendable {
     /// The properties of a text that decide its transfer encoding (RFC 2045 §2.7).
-    struct Lines {
+    struct LineStatistics {
         /// The number of bytes that converting line endings to CRLF adds.
-        var addedBytes = 0
-        var longest = 0
+        var bytesAddedByCRLF = 0
+        var longestLineLength = 0
         var isASCII = true
         var hasNull = false
         var isBlank = true
-        private var current = 0
-        private var previous: UInt8 = 0
+        private var currentLineLength = 0
+        private var previousByte: UInt8 = 0
 
         /// Whether the text can be sent without an encoding (RFC 5321 §4.5.3.1.6).
-        var fitsSMTP: Bool { !hasNull && longest <= 990 }
+        var fitsSMTP: Bool { !hasNull && longestLineLength <= 990 }
 
         mutating func add(_ bytes: [UInt8]) {
             // A loop without branches, which the compiler vectorizes.
@@ -26,28 +26,28 @@ final class MessagePart: Sendable {
             if highest > 0x20 { isBlank = false }
             if highest >= 0x80 { isASCII = false }
             LineEnds.split(bytes) { text, end in
-                current += text.count
-                longest = max(longest, current)
+                currentLineLength += text.count
+                longestLineLength = max(longestLineLength, currentLineLength)
                 if let end {
-                    addedBytes += end == 0x0a && previous == 0x0d && text.isEmpty ? -1 : 1
-                    current = 0
+                    bytesAddedByCRLF += end == 0x0a && previousByte == 0x0d && text.isEmpty ? -1 : 1
+                    currentLineLength = 0
                 }
-                previous = end ?? 0
+                previousByte = end ?? 0
             }
         }
     }
 
-    struct Search {
+    struct PlaceholderSearch {
         /// How often each placeholder occurs.
         var counts: [[UInt8]: Int] = [:]
-        /// The cost of the search, in the units of `MailRequest.steps`.
-        var steps = 0
+        /// The cost of the search, in the units of `MailRequest.processingCost`.
+        var processingCost = 0
     }
 
     private struct Cache {
-        var lines: Lines?
+        var lineStatistics: LineStatistics?
         var hash: [UInt8]?
-        var searches: [Placeholders: Result<Search, RequestError>] = [:]
+        var searches: [Placeholders: Result<PlaceholderSearch, RequestError>] = [:]
         var encoded: [UInt8]?
     }
 
@@ -86,7 +86,7 @@ final class MessagePart: Sendable {
     }
 
     var isUTF8: Bool {
-        guard !lines.isASCII else { return true }
+        guard !lineStatistics.isASCII else { return true }
         var (rest, isValid) = ([UInt8](), true)
         MessagePart.read(file) { piece in
             rest += piece
@@ -98,9 +98,9 @@ final class MessagePart: Sendable {
         return isValid && String(validating: rest, as: UTF8.self) != nil
     }
 
-    var lines: Lines {
-        cached(\.lines) {
-            var lines = Lines()
+    var lineStatistics: LineStatistics {
+        cached(\.lineStatistics) {
+            var lines = LineStatistics()
             MessagePart.read(file) { lines.add($0) }
             return lines
         }
@@ -114,13 +114,13 @@ final class MessagePart: Sendable {
         }
     }
 
-    func search(for syntax: Placeholders) throws(RequestError) -> Search {
+    func search(for syntax: Placeholders) throws(RequestError) -> PlaceholderSearch {
         // Not through `cached`, because a key path with a subscript is built anew on every call.
         try cache.withLock { cache in
             let result =
                 cache.searches[syntax]
                 ?? Result { () throws(RequestError) in
-                    var (search, reader) = (Search(), PlaceholderReader(file, syntax))
+                    var (search, reader) = (PlaceholderSearch(), PlaceholderReader(file, syntax))
                     while let piece = reader.next() {
                         try reader.checkProgress(field)
                         if case .placeholder(let name) = piece { search.counts[name, default: 0] += 1 }
@@ -129,7 +129,7 @@ final class MessagePart: Sendable {
                                 .tooLarge, field, "has more than \(Placeholders.maximumCount) different placeholders")
                         }
                     }
-                    search.steps = reader.steps
+                    search.processingCost = reader.processingCost
                     return search
                 }
             cache.searches[syntax] = result
@@ -150,11 +150,11 @@ final class MessagePart: Sendable {
 }
 
 /// A text part with one recipient's values in the place of its placeholders.
-struct FilledText: Sendable {
+struct SubstitutedText: Sendable {
     let part: MessagePart
     /// Nil if the text has no placeholders.
     let variables: Variables?
-    let placeholders: [[UInt8]: Int]
+    let placeholderCounts: [[UInt8]: Int]
     /// The size in bytes, before line ends are converted.
     private(set) var count: Int
     /// Whether the text needs no transfer encoding.
@@ -163,17 +163,17 @@ struct FilledText: Sendable {
     init(_ part: MessagePart, _ variables: Variables?) throws(RequestError) {
         let placeholders =
             try variables.map { all throws(RequestError) in try part.search(for: all.syntax).counts } ?? [:]
-        self.placeholders = placeholders
+        self.placeholderCounts = placeholders
         self.part = part
         self.variables = placeholders.isEmpty ? nil : variables
-        var lines = part.lines
+        var lines = part.lineStatistics
         count = part.count
         for (name, occurrences) in placeholders {
             let value = try variables?.requiredValue(of: name) ?? []
             count += occurrences * (value.count - name.count)
             // Assume the worst case: all values are in the longest line. A line ending in a value forces a transfer encoding,
             // because converting it to CRLF would make `count` wrong.
-            lines.longest += occurrences * value.count
+            lines.longestLineLength += occurrences * value.count
             if value.contains(where: { $0 < 0x20 || $0 >= 0x80 }) { lines.isASCII = false }
         }
         isSevenBit = lines.isASCII && lines.fitsSMTP
@@ -183,7 +183,7 @@ struct FilledText: Sendable {
         private var source: PlaceholderReader
         private let variables: Variables?
 
-        init(_ text: FilledText) {
+        init(_ text: SubstitutedText) {
             source = PlaceholderReader(text.part.file, text.variables?.syntax ?? .literal([]))
             variables = text.variables
         }

@@ -5,9 +5,9 @@ internal import Synchronization
 /// Encodes the pieces of a `MessageLayout` one after another, with little memory however large they are.
 package final class MessageWriter: Sendable {
     /// `next` returns at least this many bytes, except at the end.
-    package static let piece = 64 << 10
+    package static let minimumChunkSize = 64 << 10
     /// For messages up to this size in bytes, the parts that their copies share are cached in encoded form.
-    private static let maximumCached = 8 << 20
+    private static let maximumCachedMessageSize = 8 << 20
 
     private struct State {
         var pieces: ArraySlice<MessageLayout.Piece>
@@ -26,14 +26,14 @@ package final class MessageWriter: Sendable {
     package convenience init(_ mail: MailRequest, boundary: String) throws(RequestError) {
         self.init(
             try MessageLayout(mail, boundary: boundary),
-            cachesParts: mail.isCopy && mail.size <= MessageWriter.maximumCached)
+            cachesParts: mail.isCopy && mail.size <= MessageWriter.maximumCachedMessageSize)
     }
 
     /// The next bytes of the message; nil at the end.
     package func next() -> [UInt8]? {
         state.withLock { state in
             var output: [UInt8] = []
-            while output.count < MessageWriter.piece {
+            while output.count < MessageWriter.minimumChunkSize {
                 if state.encoder?.append(to: &output) == true { continue }
                 guard let piece = state.pieces.popFirst() else { break }
                 state.encoder = encoder(for: piece)
@@ -71,25 +71,26 @@ package final class MessageWriter: Sendable {
 /// The state of encoding one piece of the layout.
 private enum PartEncoder {
     case literal(ArraySlice<UInt8>)
-    case text(FilledText.Reader, LineEnds, QuotedPrintableLines?)
+    case text(SubstitutedText.Reader, LineEnds, QuotedPrintableLines?)
     case base64(BodyFileReader, rest: [UInt8])
-    case lines(BodyFileReader, LineEnds)
+    case attachedMessage(BodyFileReader, LineEnds)
     case verbatim(BodyFileReader, skipsMailboxLine: Bool)
 
     /// 57 bytes make a line of 76 characters (RFC 2045 §6.8).
-    private static let row = 57
-    private static let line = 76
+    private static let bytesPerBase64Line = 57
+    private static let base64LineLength = 76
 
     init(_ piece: MessageLayout.Piece) {
         self =
             switch piece {
             case .literal(let bytes): .literal(bytes[...])
-            case .text(let text) where text.isSevenBit && text.variables == nil && text.part.lines.addedBytes == 0:
+            case .text(let text)
+            where text.isSevenBit && text.variables == nil && text.part.lineStatistics.bytesAddedByCRLF == 0:
                 .verbatim(BodyFileReader(text.part.file), skipsMailboxLine: false)
             case .text(let text):
-                .text(FilledText.Reader(text), LineEnds(), text.isSevenBit ? nil : QuotedPrintableLines())
+                .text(SubstitutedText.Reader(text), LineEnds(), text.isSevenBit ? nil : QuotedPrintableLines())
             case .base64(let part): .base64(BodyFileReader(part.file), rest: [])
-            case .lines(let part): .lines(BodyFileReader(part.file), LineEnds())
+            case .attachedMessage(let part): .attachedMessage(BodyFileReader(part.file), LineEnds())
             case .verbatim(let part): .verbatim(BodyFileReader(part.file), skipsMailboxLine: false)
             case .raw(let part): .verbatim(BodyFileReader(part.file), skipsMailboxLine: true)
             }
@@ -113,17 +114,18 @@ private enum PartEncoder {
             self = next == nil ? end : .text(reader, ends, encoder)
         case .base64(var reader, var rest):
             let hasMore = reader.read(into: &rest)
-            let count = hasMore ? rest.count / PartEncoder.row * PartEncoder.row : rest.count
+            let count =
+                hasMore ? rest.count / PartEncoder.bytesPerBase64Line * PartEncoder.bytesPerBase64Line : rest.count
             let text = Base64.encode(Array(rest[..<count]))
-            for start in stride(from: 0, to: text.count, by: PartEncoder.line) {
-                output += text[start...].prefix(PartEncoder.line)
+            for start in stride(from: 0, to: text.count, by: PartEncoder.base64LineLength) {
+                output += text[start...].prefix(PartEncoder.base64LineLength)
                 output += [0x0d, 0x0a]
             }
             self = hasMore ? .base64(reader, rest: Array(rest[count...])) : end
-        case .lines(var reader, var ends):
+        case .attachedMessage(var reader, var ends):
             let hasMore = reader.read(into: &piece)
             output += ends.normalized(piece)
-            self = hasMore ? .lines(reader, ends) : end
+            self = hasMore ? .attachedMessage(reader, ends) : end
         case .verbatim(var reader, let skipsMailboxLine):
             self = reader.read(into: &piece) ? .verbatim(reader, skipsMailboxLine: false) : end
             // A leading mbox `From ` line is dropped: after the request's added fields, it would end the header.

@@ -4,14 +4,14 @@ internal import Primitives
 /// Labels whose values are any JSON, which events return as they were sent.
 extension MailRequest {
     package var metadata: [MessageFacts.Pair] {
-        labels.filter { $0.name != "batch_id" || $0.value != batch }.map {
+        labels.filter { $0.name != "batch_id" || $0.value != batchID }.map {
             .init($0, $1, isJSON: jsonLabels.contains([$0, $1]))
         }
     }
 
-    mutating func setBatch(_ id: String?) {
+    mutating func setBatchID(_ id: String?) {
         guard let id else { return }
-        batch = id
+        batchID = id
         labels.append(("batch_id", id))
     }
 
@@ -35,7 +35,7 @@ extension MailRequest {
     }
 
     /// Applies a substitution to the labels. In JSON, it applies to each string.
-    mutating func fillLabels(_ filled: (String) throws(RequestError) -> String) throws(RequestError) {
+    mutating func substituteInLabels(_ filled: (String) throws(RequestError) -> String) throws(RequestError) {
         for (index, (name, value)) in labels.enumerated() {
             labels[index].value = try filled(value)
             guard labels[index].value != value, jsonLabels.contains([name, value]) else { continue }
@@ -45,7 +45,7 @@ extension MailRequest {
     }
 
     /// Omits the largest JSON values until the labels fit. Such values are often a template's data, and must not stop the mail.
-    mutating func fitLabels() {
+    mutating func dropOversizedLabels() {
         guard labels.count <= MailRequest.maximumLabels else { return }
         while labelBytes > MailRequest.maximumLabelBytes {
             let candidates = labels.indices.filter { jsonLabels.contains([labels[$0].name, labels[$0].value]) }
@@ -78,8 +78,8 @@ extension JSONNode {
     fileprivate var totalBytes: Int {
         switch self {
         case .list(let items): items.reduce(0) { $0 + 1 + $1.totalBytes }
-        case .object(let members): members.reduce(ownBytes) { $0 + 1 + $1.value.totalBytes }
-        default: ownBytes
+        case .object(let members): members.reduce(shallowByteCount) { $0 + 1 + $1.value.totalBytes }
+        default: shallowByteCount
         }
     }
 
@@ -93,7 +93,7 @@ extension JSONNode {
         case .number(let text):
             let number = try text.string(field)
             return JSONNode.isValid(number: number) ? .literal(number) : .text(number)
-        case .numbers(let text): return .list(text.bytes.map(JSON.number))
+        case .byteList(let text): return .list(text.bytes.map(JSON.number))
         case .list(let items):
             return .list(try items.map { item throws(RequestError) in try item.json(field, convert) })
         case .object(let members):

@@ -34,7 +34,7 @@ enum Personalization: Sendable {
         case .mailgun(let node, _) where !node.isEmpty:
             throw RequestError(.malformed, field, "expected an object, got \(node.kind)")
         case .mailgun: break
-        case .sendGrid(let header): try header.checkLists(recipients: mail.to.count)
+        case .sendGrid(let header): try header.checkListLengths(recipients: mail.to.count)
         }
         return mail.to.enumerated().map { index, recipient in
             { [byAddress] () throws(RequestError) -> MailRequest in
@@ -45,7 +45,7 @@ enum Personalization: Sendable {
                     var variables = Variables(builtInFor: recipient, field)
                     try variables.add(
                         byAddress[recipient.address.description.lowercased()] ?? .null, prefix: "recipient.")
-                    try copy.fill(variables)
+                    try copy.substitute(variables)
                 case .sendGrid(let header): try header.personalize(&copy, at: index)
                 }
                 return copy

@@ -16,7 +16,7 @@ enum Placeholders: Hashable, Sendable {
             Set(names.map { Array($0.utf8) }).filter { !$0.isEmpty }.sorted { $0.lexicographicallyPrecedes($1) })
     }
 
-    fileprivate var firstBytes: [Bool] {
+    fileprivate var firstByteTable: [Bool] {
         var table = [Bool](repeating: false, count: 256)
         switch self {
         case .literal(let names): for name in names { table[Int(name[0])] = true }
@@ -27,10 +27,10 @@ enum Placeholders: Hashable, Sendable {
     }
 
     /// The length of the placeholder at the start of the text, if there is one.
-    fileprivate func match(_ text: ArraySlice<UInt8>, _ comparisons: inout Int) -> Int? {
+    fileprivate func matchLength(_ text: ArraySlice<UInt8>, _ comparisons: inout Int) -> Int? {
         comparisons += 1
         switch self {
-        case .literal(let names): return Placeholders.longest(of: names[...], in: text, &comparisons)
+        case .literal(let names): return Placeholders.longestMatchLength(of: names[...], in: text, &comparisons)
         case .mailgun:
             guard text.starts(with: "%recipient".utf8), let end = text.dropFirst().firstIndex(of: 0x25) else {
                 return nil
@@ -50,7 +50,9 @@ enum Placeholders: Hashable, Sendable {
     }
 
     /// The length of the longest name that starts the text. A binary search for each byte keeps this fast with many names.
-    private static func longest(of names: ArraySlice<[UInt8]>, in text: ArraySlice<UInt8>, _ comparisons: inout Int)
+    private static func longestMatchLength(
+        of names: ArraySlice<[UInt8]>, in text: ArraySlice<UInt8>, _ comparisons: inout Int
+    )
         -> Int?
     {
         var (names, found) = (names, nil as Int?)
@@ -75,20 +77,20 @@ struct PlaceholderReader: Sendable {
     }
 
     private let syntax: Placeholders
-    private let firstBytes: [Bool]
+    private let firstByteTable: [Bool]
     private var source: BodyFileReader
     private var buffer: ArraySlice<UInt8> = []
     private var hasMore = true
     private var bytesRead = 0
     private var comparisons = 0
-    private var found = 0
+    private var placeholderCount = 0
 
-    /// The work so far, in the units of `MailRequest.steps`.
-    var steps: Int { comparisons + 16 * found }
+    /// The work so far, in the units of `MailRequest.processingCost`.
+    var processingCost: Int { comparisons + 16 * placeholderCount }
 
     init(_ file: BodyFile, _ syntax: Placeholders) {
         self.syntax = syntax
-        firstBytes = syntax.firstBytes
+        firstByteTable = syntax.firstByteTable
         source = BodyFileReader(file)
     }
 
@@ -111,11 +113,11 @@ struct PlaceholderReader: Sendable {
         let limit = buffer.endIndex - (hasMore ? Placeholders.maximumLength : 0)
         var index = syntax == .literal([]) ? limit : buffer.startIndex
         while index < limit {
-            index = buffer[index..<limit].firstIndex { [firstBytes] in firstBytes[Int($0)] } ?? limit
+            index = buffer[index..<limit].firstIndex { [firstByteTable] in firstByteTable[Int($0)] } ?? limit
             guard index < limit else { break }
-            if let length = syntax.match(buffer[index...].prefix(Placeholders.maximumLength), &comparisons) {
+            if let length = syntax.matchLength(buffer[index...].prefix(Placeholders.maximumLength), &comparisons) {
                 guard index == buffer.startIndex else { break }
-                found += 1
+                placeholderCount += 1
                 defer { buffer = buffer.dropFirst(length) }
                 return .placeholder(Array(buffer.prefix(length)))
             }

@@ -12,7 +12,7 @@ struct RawHeader: Sendable {
             // If the prefix has no LF, lines may end in a bare CR. That can be decided only for the whole message, so read more.
             guard prefix.count < 2 * length || prefix.dropLast().contains(0x0a) else { continue }
             let header = HeaderSection(ofStuffed: DotStuffing.stuffed(RawHeader.repaired(prefix)), limit: length)
-            guard !header.isCut else { continue }
+            guard !header.isTruncated else { continue }
             bytes = header.bytes
             return
         }
@@ -26,7 +26,7 @@ struct RawHeader: Sendable {
         MessageRepair.repaired(message, defaults: MessageRepair.Defaults(domain: "", author: nil))
     }
 
-    /// The unfolded fields whose lower-case name passes `isWanted`. Bytes that are not UTF-8 are read as Latin-1.
+    /// The unfolded fields whose lower-case name passes `hasSigningKey`. Bytes that are not UTF-8 are read as Latin-1.
     func fields(_ isWanted: (String) -> Bool) -> [NamedValue] {
         let wholeLines = 0..<(bytes.lastIndex(of: 0x0a).map { $0 + 1 } ?? 0)
         return HeaderReader(bytes, in: wholeLines, lineEndings: .crlfOrLF).compactMap { field in
@@ -40,6 +40,6 @@ struct RawHeader: Sendable {
 
     func mailboxes(_ name: String) throws(RequestError) -> [Mailbox] {
         let key = name.lowercased()
-        return try Mailbox.list(fields { $0 == key }.map(\.value), name)
+        return try Mailbox.parseList(fields { $0 == key }.map(\.value), name)
     }
 }

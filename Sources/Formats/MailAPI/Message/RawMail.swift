@@ -13,7 +13,7 @@ struct RawMail: Sendable {
     }
 
     /// The size limit in bytes for a personalized message, which is split into its parts in memory.
-    fileprivate static let maximumPersonalized = 16 << 20
+    fileprivate static let maximumPersonalizedBytes = 16 << 20
 
     let message: MessagePart
     let header: RawHeader
@@ -38,7 +38,7 @@ extension MailRequest {
         guard let path = raw?.header.fields({ $0 == "return-path" }).first?.value else { return }
         raw?.removedFields.append("return-path")
         guard from == nil, envelopeSender == nil, path != "<>" else { return }
-        envelopeSender = try Mailbox.one(path, "Return-Path")?.address
+        envelopeSender = try Mailbox.parseSingle(path, "Return-Path")?.address
     }
 
     /// Takes the sender and the recipients from a raw message, unless the request names them.
@@ -69,9 +69,10 @@ extension MailRequest {
         try completeFromRawHeader()
         guard let raw = raw.take() else { return }
         let field = raw.message.field
-        guard raw.message.count <= RawMail.maximumPersonalized else {
+        guard raw.message.count <= RawMail.maximumPersonalizedBytes else {
             throw RequestError(
-                .tooLarge, field, "a personalized MIME message can have at most \(RawMail.maximumPersonalized) bytes")
+                .tooLarge, field,
+                "a personalized MIME message can have at most \(RawMail.maximumPersonalizedBytes) bytes")
         }
         if !raw.header.fields({ $0 == "from" }).isEmpty {
             envelopeSender = sender
@@ -88,7 +89,7 @@ extension MailRequest {
         }
         let message = RawHeader.repaired(raw.message.file.prefix(.max))
         let start = message.firstRange(of: Array("\r\n\r\n".utf8))?.upperBound ?? message.count
-        entity = try RawMail.segments(of: content + [0x0d, 0x0a] + message[start...], field)
+        rawSegments = try RawMail.segments(of: content + [0x0d, 0x0a] + message[start...], field)
     }
 }
 

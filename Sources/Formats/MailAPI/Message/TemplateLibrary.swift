@@ -7,21 +7,21 @@ package final class TemplateLibrary: Sendable {
     /// Finds a template by its name or ID, and a version by its number or tag. It may block.
     package typealias Source = @Sendable (_ name: String, _ version: String?) throws(RequestError) -> TemplateContent?
 
-    private struct Loaded: Sendable {
+    private struct ParsedTemplate: Sendable {
         let template: Template
         let content: TemplateContent
         let defaults: TemplateValue
     }
 
     /// The rendering budget that all messages of a request share, because they all stay in memory until they are queued.
-    private static let requestLimit = RenderingCost(steps: 50_000_000, bytes: 128 << 20)
+    private static let renderingBudgetPerRequest = RenderingCost(steps: 50_000_000, bytes: 128 << 20)
 
     private let source: Source
     private let isForBroadcast: Bool
-    private let loaded = Mutex<[[String?]: Result<Loaded, RequestError>]>([:])
-    private let spent = Mutex(RenderingCost(steps: 0, bytes: 0))
+    private let loaded = Mutex<[[String?]: Result<ParsedTemplate, RequestError>]>([:])
+    private let spentRenderingCost = Mutex(RenderingCost(steps: 0, bytes: 0))
 
-    /// - Parameter isForBroadcast: If true, names in the data ignore case, as contact attributes do, and `requestLimit`
+    /// - Parameter isForBroadcast: If true, names in the data ignore case, as contact attributes do, and `renderingBudgetPerRequest`
     ///   does not apply, because the caller limits the messages in memory.
     package init(isForBroadcast: Bool = false, _ source: @escaping Source) {
         (self.isForBroadcast, self.source) = (isForBroadcast, source)
@@ -71,8 +71,8 @@ package final class TemplateLibrary: Sendable {
 
     func spend(_ cost: RenderingCost) throws(RequestError) {
         guard !isForBroadcast else { return }
-        let limit = TemplateLibrary.requestLimit
-        let isWithin = spent.withLock {
+        let limit = TemplateLibrary.renderingBudgetPerRequest
+        let isWithin = spentRenderingCost.withLock {
             ($0.steps, $0.bytes) = ($0.steps + cost.steps, $0.bytes + cost.bytes)
             return $0.steps <= limit.steps && $0.bytes <= limit.bytes
         }
@@ -84,7 +84,7 @@ package final class TemplateLibrary: Sendable {
         }
     }
 
-    private func load(_ name: String, _ version: String?, _ field: String) throws(RequestError) -> Loaded {
+    private func load(_ name: String, _ version: String?, _ field: String) throws(RequestError) -> ParsedTemplate {
         if let known = loaded.withLock({ $0[[name, version]] }) { return try known.get() }
         let result = Result { () throws(RequestError) in
             guard let content = try source(name, version) else {
@@ -98,11 +98,11 @@ package final class TemplateLibrary: Sendable {
         return try result.get()
     }
 
-    private static func parse(_ content: TemplateContent, _ field: String) throws(RequestError) -> Loaded {
+    private static func parse(_ content: TemplateContent, _ field: String) throws(RequestError) -> ParsedTemplate {
         let template: Template
         do { template = try Template(content) } catch { throw RequestError(.malformed, field, error.description) }
         let defaults = try TemplateValue(json: content.defaults ?? "{}", "defaults")
-        return Loaded(template: template, content: content, defaults: defaults)
+        return ParsedTemplate(template: template, content: content, defaults: defaults)
     }
 }
 
@@ -125,7 +125,7 @@ extension TemplateValue {
             guard count <= JSONReader.maximumValues else {
                 throw RequestError(.tooLarge, field, "has more than \(JSONReader.maximumValues) values")
             }
-            try library?.spend(RenderingCost(steps: 2 + node.ownBytes / 64, bytes: 0))
+            try library?.spend(RenderingCost(steps: 2 + node.shallowByteCount / 64, bytes: 0))
             switch node {
             case .null: return .null
             case .boolean(let flag): return .boolean(flag)
@@ -133,8 +133,8 @@ extension TemplateValue {
             case .text(let text): return .text(try edit(text.string(field)))
             case .object(let members):
                 return .object(Members(try members.map { name, node throws(RequestError) in (name, try value(node)) }))
-            case .list, .numbers:
-                guard let items = node.items else { throw .tooLong(field, limit: BodyText.maximumField / 16) }
+            case .list, .byteList:
+                guard let items = node.items else { throw .tooLong(field, limit: BodyText.maximumFieldBytes / 16) }
                 return .list(try items.map(value))
             }
         }

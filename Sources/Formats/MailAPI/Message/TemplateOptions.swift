@@ -14,11 +14,11 @@ struct TemplateOptions: Sendable {
     /// Data that does not come from JSON.
     var values: [(name: String, value: TemplateValue)] = []
     /// As at SendGrid, the template wraps the request's subject and bodies, which replace `<%subject%>` and `<%body%>`.
-    var wrapsRequest = false
+    var wrapsRequestContent = false
     /// Whether to generate a plain-text body from the HTML if the template has none.
-    var derivesText = false
+    var derivesTextFromHTML = false
     /// Whether some of `data` is also stored as labels, as at Mailgun.
-    var usesLabels = false
+    var storesDataAsLabels = false
 
     /// Sets the template's name or ID, ignoring 0, which clients in typed languages send for no template.
     mutating func setName(_ name: String?, _ field: String) {
@@ -46,15 +46,15 @@ extension MailRequest {
         }
         let (output, dialect) = try library.render(
             name, version: template.version, try templateData(library), field: field)
-        if dialect.requiresValues, !output.missing.isEmpty {
+        if dialect.requiresValues, !output.missingVariables.isEmpty {
             throw RequestError(
                 .malformed, template.data.last?.field ?? field,
-                "the template \(name) needs a value for \(output.missing.joined(separator: ", "))")
+                "the template \(name) needs a value for \(output.missingVariables.joined(separator: ", "))")
         }
-        if let rendered = output.parts[.subject], template.wrapsRequest || subject?.isEmpty != false {
-            let limit = HeaderText.maximumValue
+        if let rendered = output.parts[.subject], template.wrapsRequestContent || subject?.isEmpty != false {
+            let limit = HeaderText.maximumValueBytes
             guard rendered.utf8.count <= limit else { throw .tooLong("subject", limit: limit) }
-            let pieces = (try variables?.filled(rendered) ?? rendered)
+            let pieces = (try variables?.substituted(rendered) ?? rendered)
                 .split(bytes: "<%subject%>", omittingEmptySubsequences: false)
             guard (pieces.count - 1) * (subject?.utf8.count ?? 0) <= limit else {
                 throw .tooLong("subject", limit: limit)
@@ -63,11 +63,11 @@ extension MailRequest {
         }
         text = try body(output.parts[.text], besides: text, library, field)
         html = try body(output.parts[.html], besides: html, library, field)
-        if template.derivesText, text?.lines.isBlank != false, let source = output.parts[.html] {
+        if template.derivesTextFromHTML, text?.lineStatistics.isBlank != false, let source = output.parts[.html] {
             text = try body(HTMLText(Array(source.utf8)).text + "\n", besides: nil, library, field)
         }
         unsubscribePlaceholders += dialect.unsubscribeNames.values.sorted()
-        areLabelsContent = template.usesLabels
+        areLabelsTemplateData = template.storesDataAsLabels
         template = TemplateOptions()
     }
 
@@ -81,7 +81,7 @@ extension MailRequest {
                 guard let variables, variables.syntax == .mailgun, text.contains(bytes: "%recipient") else {
                     return text
                 }
-                let filled = try variables.filled(text, limit: BodyText.maximumField)
+                let filled = try variables.substituted(text, limit: BodyText.maximumFieldBytes)
                 try library.spend(RenderingCost(steps: 16 + text.utf8.count / 4, bytes: filled.utf8.count))
                 return filled
             }.members
@@ -93,11 +93,11 @@ extension MailRequest {
         throws(RequestError) -> MessagePart?
     {
         guard var rendered else { return own }
-        if let own, !own.lines.isBlank, !template.wrapsRequest {
+        if let own, !own.lineStatistics.isBlank, !template.wrapsRequestContent {
             throw RequestError(
                 .malformed, own.field, "the template already has this part; omit it from the request")
         }
-        if template.wrapsRequest, let place = rendered.firstRange(bytes: "<%body%>", from: rendered.startIndex) {
+        if template.wrapsRequestContent, let place = rendered.firstRange(bytes: "<%body%>", from: rendered.startIndex) {
             try library.spend(RenderingCost(steps: 0, bytes: own?.count ?? 0))
             let inserted = own.map { String(decoding: $0.file.prefix($0.count), as: UTF8.self) } ?? ""
             rendered.unicodeScalars.replaceSubrange(place, with: inserted.unicodeScalars)

@@ -7,8 +7,8 @@ struct TrackingOptions: Sendable {
     enum Clicks: Sendable { case none, html, text, both }
 
     /// Baton's own placeholder for the unsubscribe link, in mail that belongs to a mailing list.
-    static let placeholder = "{{unsubscribe_url}}"
-    private static let maximumName = 100
+    static let unsubscribePlaceholder = "{{unsubscribe_url}}"
+    private static let maximumListNameBytes = 100
     /// The limit on unsubscribe placeholders, each of which costs a search of the content. All providers together define fewer.
     static let maximumPlaceholders = 32
 
@@ -23,22 +23,22 @@ struct TrackingOptions: Sendable {
     private(set) var isListImplied = false
     /// Postmark's message stream. It counts as a list if its name contains `broadcast`, or the message has an
     /// unsubscribe placeholder.
-    var stream: String?
+    var postmarkMessageStream: String?
     var footer: UnsubscribeLinks.Footer?
 
     mutating func setList(_ name: String, _ field: String) throws(RequestError) {
-        guard (1...TrackingOptions.maximumName).contains(name.utf8.count),
+        guard (1...TrackingOptions.maximumListNameBytes).contains(name.utf8.count),
             name.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f })
         else {
             throw RequestError(
                 .malformed, field,
-                "expected a name of 1 to \(TrackingOptions.maximumName) bytes without control characters")
+                "expected a name of 1 to \(TrackingOptions.maximumListNameBytes) bytes without control characters")
         }
         (list, isListImplied) = ((name, field), false)
     }
 
-    mutating func implyList(_ field: String) {
-        if list == nil { (list, isListImplied) = ((MailingList.all, field), true) }
+    mutating func setDefaultListIfMissing(_ field: String) {
+        if list == nil { (list, isListImplied) = ((MailingList.wildcardName, field), true) }
     }
 
     /// Applies Postmark's `TrackLinks`. As with the other tracking options, an unknown value is ignored.
@@ -77,21 +77,23 @@ extension MailRequest {
             if let first = found.first { throw first.error(RequestError.noUnsubscribeLinks) }
             return
         }
-        let isBroadcast = tracking.stream?.lowercased().contains(bytes: "broadcast") == true
+        let isBroadcast = tracking.postmarkMessageStream?.lowercased().contains(bytes: "broadcast") == true
         if isBroadcast { tracking.footer = .init() }
         if tracking.list == nil, isBroadcast || !found.isEmpty {
             let tag = found.contains { $0.name == "%tag_unsubscribe_url%" } ? tags.first : nil
-            if let name = tracking.stream ?? tag { try tracking.setList(name, tag == nil ? "MessageStream" : "o:tag") }
-            tracking.implyList("MessageStream")
+            if let name = tracking.postmarkMessageStream ?? tag {
+                try tracking.setList(name, tag == nil ? "MessageStream" : "o:tag")
+            }
+            tracking.setDefaultListIfMissing("MessageStream")
         }
         list = tracking.list?.name
         var plan = TrackingPlan()
         let clicks = tracking.clicks ?? (defaults.clicks ? .html : .none)
-        (plan.opens, plan.isPixelAtTop) = (tracking.opens ?? defaults.opens, tracking.isPixelAtTop)
-        (plan.clicksInHTML, plan.clicksInText) = (
+        (plan.tracksOpens, plan.isPixelAtTop) = (tracking.opens ?? defaults.opens, tracking.isPixelAtTop)
+        (plan.tracksClicksInHTML, plan.tracksClicksInText) = (
             clicks == .html || clicks == .both, clicks == .text || clicks == .both
         )
-        plan.pixelTag = tracking.pixelTag
+        plan.pixelPlaceholder = tracking.pixelTag
         plan.unsubscribe = list.map {
             UnsubscribeLinks(list: $0, placeholders: Set(found.map(\.name)).sorted(), footer: tracking.footer)
         }
@@ -100,11 +102,11 @@ extension MailRequest {
             ["http://", "https://", "mailto:"].contains(where: value.contains(bytes:))
         }
         plan.unsubscribe?.replacesHeader = !hasOwnLink || found.contains { $0.field.lowercased() == "list-unsubscribe" }
-        plan.unsubscribe?.isComposed = !hasRawContent
+        plan.unsubscribe?.isComposedByBaton = !hasRawContent
         guard !plan.isEmpty else { return }
         if let raw {
             let message = EditableMessage(RawHeader.repaired(raw.message.file.prefix(1 << 20)))
-            if message.isProtected {
+            if message.isSignedOrEncrypted {
                 if let first = found.first { throw first.error("a signed or encrypted message cannot be changed") }
                 guard let list = tracking.list, !hasOwnLink else { return }
                 guard !fields(named: "dkim-signature").contains(where: { $0.contains(bytes: "list-unsubscribe") })
@@ -114,14 +116,14 @@ extension MailRequest {
                         "the message's DKIM signature forbids adding List-Unsubscribe; add it before signing, or let baton sign"
                     )
                 }
-                (plan.opens, plan.clicksInHTML, plan.clicksInText) = (false, false, false)
+                (plan.tracksOpens, plan.tracksClicksInHTML, plan.tracksClicksInText) = (false, false, false)
             }
             // Only the first MiB was examined, so a longer message may still have an HTML body.
-            if raw.message.count <= 1 << 20, !message.bodies.contains(where: \.isHTML) { plan.opens = false }
-        } else if html == nil, entity.isEmpty {
-            plan.opens = false
+            if raw.message.count <= 1 << 20, !message.bodies.contains(where: \.isHTML) { plan.tracksOpens = false }
+        } else if html == nil, rawSegments.isEmpty {
+            plan.tracksOpens = false
         }
-        if !plan.isEmpty { self.plan = plan }
+        if !plan.isEmpty { self.trackingPlan = plan }
     }
 
     /// The values of a header field, in lower case.

@@ -76,7 +76,7 @@ struct Variables: Sendable {
     }
 
     /// Replaces the placeholders in a short text. Those in bodies are replaced later, while the message is written.
-    func filled(_ text: String, limit: Int = HeaderText.maximumValue) throws(RequestError) -> String {
+    func substituted(_ text: String, limit: Int = HeaderText.maximumValueBytes) throws(RequestError) -> String {
         guard !text.isEmpty else { return text }
         var reader = PlaceholderReader(BodyFile(text: BodyText(Array(text.utf8))), syntax)
         var (result, isChanged) = ([UInt8](), false)
@@ -98,16 +98,16 @@ struct Variables: Sendable {
 
 extension MailRequest {
     /// Substitutes in every field but the addresses. The bodies keep their placeholders until they are written.
-    mutating func fill(_ variables: Variables) throws(RequestError) {
+    mutating func substitute(_ variables: Variables) throws(RequestError) {
         if case .literal(let names) = variables.syntax, names.isEmpty { return }
         self.variables = variables
         var (total, discarded) = (0, 0)
         func filled(_ text: String) throws(RequestError) -> String {
-            let result = try variables.filled(text)
+            let result = try variables.substituted(text)
             total += max(text.utf8.count, result.utf8.count)
             discarded += max(0, text.utf8.count - result.utf8.count)
-            guard total <= MailRequest.maximumHeader else {
-                throw .tooLong("headers", limit: MailRequest.maximumHeader)
+            guard total <= MailRequest.maximumHeaderBytes else {
+                throw .tooLong("headers", limit: MailRequest.maximumHeaderBytes)
             }
             return result
         }
@@ -120,7 +120,7 @@ extension MailRequest {
         (to, cc, replyTo) = try (to.map(named), cc.map(named), replyTo.map(named))
         subject = try subject.map(filled)
         for index in headers.indices { headers[index].value = try filled(headers[index].value) }
-        try fillLabels(filled)
+        try substituteInLabels(filled)
         tags = try tags.map(filled)
         for index in attachments.indices { try attachments[index].setName(try filled(attachments[index].name)) }
         discardedBytes += discarded

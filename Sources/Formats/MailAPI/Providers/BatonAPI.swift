@@ -14,12 +14,12 @@ struct BatonAPI: MailAPI {
         var fields = try ObjectReader(node)
         let entries = try fields.objects("messages")
         let isTest = try fields.boolean("test") ?? false
-        try fields.end()
+        try fields.rejectUnreadFields()
         guard (1...BatonAPI.maximumBatch).contains(entries.count) else {
             throw RequestError(
                 .malformed, "messages", "expected 1 to \(BatonAPI.maximumBatch) messages, got \(entries.count)")
         }
-        var call = MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize)
+        var call = MailCall(isAllOrNothing: false, maximumMessageSize: request.maximumMessageSize)
         for entry in entries {
             try call.add { () throws(RequestError) in try message(entry, of: request, isTest: isTest) }
         }
@@ -58,7 +58,7 @@ struct BatonAPI: MailAPI {
         )
         if let list = try fields.text("list") {
             try mail.tracking.setList(list, fields.path("list"))
-            mail.unsubscribePlaceholders = [TrackingOptions.placeholder]
+            mail.unsubscribePlaceholders = [TrackingOptions.unsubscribePlaceholder]
         }
         if try fields.boolean("bypassUnsubscribes") == true {
             mail.bypass = .init(complaints: true, unsubscribes: true)
@@ -71,7 +71,7 @@ struct BatonAPI: MailAPI {
                 try Attachment(
                     file.file("content"), name: file.text("name"), type: file.text("type") ?? MediaTypes.unknown,
                     isInline: id != nil, contentID: id))
-            try file.end()
+            try file.rejectUnreadFields()
         }
         let hasContent = mail.subject?.isEmpty == false || !mail.texts.isEmpty || !mail.attachments.isEmpty
         guard mail.raw == nil || !hasContent else {
@@ -92,7 +92,7 @@ struct BatonAPI: MailAPI {
             mail.priority = priority
         }
         mail.isTest = try fields.boolean("test") == true || isTest
-        try fields.end()
+        try fields.rejectUnreadFields()
         return mail
     }
 

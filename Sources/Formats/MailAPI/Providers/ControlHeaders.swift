@@ -10,7 +10,7 @@ package enum ControlHeaders {
         "x-pm-trackopens", "x-pm-track-opens", "x-pm-tracklinks", "x-pm-track-links", "x-pm-message-stream",
         "x-ses-list-management-options",
     ]
-    static let ownNames: Set = ["x-baton-track", "x-baton-list", "x-baton-tag", "x-baton-metadata"]
+    static let batonHeaderNames: Set = ["x-baton-track", "x-baton-list", "x-baton-tag", "x-baton-metadata"]
     /// The most fields that one message may have from each of these sets.
     static let maximumFields = 1000
 }
@@ -18,7 +18,7 @@ package enum ControlHeaders {
 extension MailRequest {
     /// Applies and removes the control headers. Returns how to personalize the message, if that was requested.
     mutating func obeyControlHeaders() throws(RequestError) -> Personalization? {
-        for (name, value) in try takeFields(ControlHeaders.ownNames) { try obey(own: name, value) }
+        for (name, value) in try takeFields(ControlHeaders.batonHeaderNames) { try obey(own: name, value) }
         for (name, value) in obeysProviderHeaders ? try takeFields(ControlHeaders.names) : [] {
             if let option = MailgunOptions.byHeader[name.lowercased()] {
                 try MailgunOptions.apply(option, value, field: name, to: &self)
@@ -35,13 +35,13 @@ extension MailRequest {
             case "x-pm-trackopens", "x-pm-track-opens": tracking.opens = TrackingOptions.flag(value) ?? tracking.opens
             case "x-pm-tracklinks", "x-pm-track-links": tracking.setPostmarkLinks(value)
             case "x-pm-message-stream":
-                tracking.stream = value
-                unsubscribePlaceholders.append(PostmarkAPI.placeholder)
+                tracking.postmarkMessageStream = value
+                unsubscribePlaceholders.append(PostmarkAPI.unsubscribePlaceholder)
             default:
                 // The value of `X-SES-LIST-MANAGEMENT-OPTIONS` has the form `LIST; topic=TOPIC`.
                 let parts = value.split(bytes: ";").map { ($0.split(atFirst: "=")?.after ?? $0).trimmingBlanks }
                 try tracking.setList(parts.joined(separator: "/"), name)
-                unsubscribePlaceholders.append(SESAPI.placeholder)
+                unsubscribePlaceholders.append(SESAPI.unsubscribePlaceholder)
             }
         }
     }
@@ -51,7 +51,7 @@ extension MailRequest {
         case "x-baton-tag": addTags([value])
         case "x-baton-list":
             try tracking.setList(value, name)
-            unsubscribePlaceholders.append(TrackingOptions.placeholder)
+            unsubscribePlaceholders.append(TrackingOptions.unsubscribePlaceholder)
         case "x-baton-metadata":
             guard let (key, text) = value.split(atFirst: "=") else {
                 throw RequestError(.malformed, name, "expected NAME=VALUE, got \"\(value)\"")

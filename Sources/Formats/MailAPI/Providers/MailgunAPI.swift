@@ -6,17 +6,17 @@ struct MailgunAPI: MailAPI {
         var form = try FormReader(request)
         var mail = MailRequest()
         mail.unsubscribePlaceholders = MailgunOptions.unsubscribePlaceholders
-        mail.from = try Mailbox.one(form.text("from"), "from")
-        mail.to = try Mailbox.list(form.texts("to"), "to")
-        mail.cc = try Mailbox.list(form.texts("cc"), "cc")
-        mail.bcc = try Mailbox.list(form.texts("bcc"), "bcc")
+        mail.from = try Mailbox.parseSingle(form.text("from"), "from")
+        mail.to = try Mailbox.parseList(form.texts("to"), "to")
+        mail.cc = try Mailbox.parseList(form.texts("cc"), "cc")
+        mail.bcc = try Mailbox.parseList(form.texts("bcc"), "bcc")
         if request.path.split(bytes: "/").last == "messages.mime" {
-            guard let message = try form.single("message") else {
+            guard let message = try form.readSingleField("message") else {
                 throw RequestError(.malformed, "message", "is missing")
             }
             try mail.setRaw(MessagePart(BodyFile(text: message.value), "message"))
             // The `subject` field is ignored, because a MIME message has its own.
-            _ = form.all("subject")
+            _ = form.readFields("subject")
             // A MIME message without recipient variables gets no substitution. Register this placeholder so that it is rejected
             // instead of being sent literally.
             mail.unsubscribePlaceholders.append("%recipient.unsubscribe_url%")
@@ -30,26 +30,27 @@ struct MailgunAPI: MailAPI {
         }
         let variables = try form.pairs(prefix: "v:")
         mail.labels += variables
-        if !variables.isEmpty { mail.template.usesLabels = true }
+        if !variables.isEmpty { mail.template.storesDataAsLabels = true }
         mail.template.library = request.templates
         mail.template.setName(try form.text("template"), "template")
         mail.template.version = try form.text("t:version")
         mail.template.addData(.object(variables.map { ($0.name, .text(BodyText(Array($0.value.utf8)))) }), "v:")
-        if mail.template.reference != nil, let data = try form.single("t:variables"), !data.value.isEmpty {
+        if mail.template.reference != nil, let data = try form.readSingleField("t:variables"), !data.value.isEmpty {
             mail.template.addData(try JSONNode(document: data.value, data.name), data.name)
         }
         // Ignore the other `t:` options (`t:text` asks for text derived from the HTML), and `sender`, which Mailgun ignores too.
-        _ = form.all { $0.hasPrefix("t:") || $0 == "sender" }
-        if let variables = try form.single("recipient-variables"), !variables.value.isEmpty {
+        _ = form.readFields { $0.hasPrefix("t:") || $0 == "sender" }
+        if let variables = try form.readSingleField("recipient-variables"), !variables.value.isEmpty {
             try mail.personalize(
                 by: .mailgun(JSONNode(document: variables.value, variables.name), field: variables.name))
         }
-        mail.warnings += try ignore(form.unreadFields)
+        mail.warnings += try warningsForUnknownFields(form.unreadFields)
         mail.personalization = try mail.obeyControlHeaders()
         if mail.personalization == nil, mail.raw == nil {
             // The built-in variables are defined only if there is one recipient for them to describe.
             let field = "recipient-variables"
-            try mail.fill(mail.to.count == 1 ? Variables(builtInFor: mail.to[0], field) : Variables(.mailgun, field))
+            try mail.substitute(
+                mail.to.count == 1 ? Variables(builtInFor: mail.to[0], field) : Variables(.mailgun, field))
         }
         return try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
     }
@@ -61,7 +62,7 @@ struct MailgunAPI: MailAPI {
         mail.amp = try form.body("amp-html")
         for isInline in [false, true] {
             // A browser sends an empty field without a name when no file was chosen.
-            for field in form.all(isInline ? "inline" : "attachment")
+            for field in form.readFields(isInline ? "inline" : "attachment")
             where !field.value.isEmpty || field.fileName?.isEmpty == false {
                 mail.attachments.append(
                     try Attachment(
@@ -73,11 +74,11 @@ struct MailgunAPI: MailAPI {
     }
 
     /// Mailgun ignores unknown fields, so applications in production send some. Returns a warning for the first few.
-    private func ignore(_ fields: [FormField]) throws(RequestError) -> [String] {
+    private func warningsForUnknownFields(_ fields: [FormField]) throws(RequestError) -> [String] {
         for field in fields {
             let value = String(decoding: BodyFile(text: field.value).prefix(1000), as: UTF8.self)
             let name = String(field.name.prefix(200))
-            if TestFlag.resembles(name), !TestFlag.isOff(value) {
+            if TestFlag.resemblesFlagName(name), !TestFlag.isOff(value) {
                 throw RequestError(.malformed, field.name, "is not a known field; for a test, use o:testmode")
             }
             if resemblesRecipients(name, value) {
@@ -125,6 +126,6 @@ struct MailgunAPI: MailAPI {
     }
 
     func answer(_ error: RequestError) -> MailAPIAnswer {
-        MailAPIAnswer(status: error.status, Failure(message: error.sentence))
+        MailAPIAnswer(status: error.status, Failure(message: error.textWithField))
     }
 }

@@ -54,7 +54,7 @@ enum MailgunOptions {
             }
             let variables = try mail.readMetadata(.object(members), field)
             mail.labels += variables
-            mail.template.usesLabels = true
+            mail.template.storesDataAsLabels = true
             mail.template.addData(.object(members), field)
         case .recipientVariables:
             try mail.personalize(by: .mailgun(try JSONNode(document: BodyText(Array(value.utf8)), field), field: field))
@@ -71,8 +71,8 @@ enum MailgunOptions {
                 .filter { !ControlHeaders.names.contains($0) }
             guard !names.isEmpty else { break }
             // Limit the number of names, because removing each one costs a pass over the header.
-            mail.suppressedNames += names.count
-            guard mail.suppressedNames <= 100 else {
+            mail.suppressedHeaderCount += names.count
+            guard mail.suppressedHeaderCount <= 100 else {
                 throw RequestError(.tooLarge, field, "expected at most 100 names")
             }
             mail.headers.removeAll { names.contains($0.name.lowercased()) }

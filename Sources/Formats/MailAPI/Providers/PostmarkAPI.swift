@@ -7,7 +7,7 @@ package let postmarkTestToken = "POSTMARK_API_TEST"
 /// Postmark's API: `POST /email` and `/email/batch`.
 struct PostmarkAPI: MailAPI {
     /// Postmark's unsubscribe placeholder without its braces, whose number and spacing vary.
-    static let placeholder = "pm:unsubscribe"
+    static let unsubscribePlaceholder = "pm:unsubscribe"
     private static let maximumBatch = 500
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
@@ -19,12 +19,12 @@ struct PostmarkAPI: MailAPI {
         if usesTemplate(request) {
             var fields = try ObjectReader(node, ignoresCase: true)
             node = fields.value("Messages") ?? .null
-            try fields.end()
+            try fields.rejectUnreadFields()
         }
         guard case .list(let items) = node, (1...PostmarkAPI.maximumBatch).contains(items.count) else {
             throw RequestError(.malformed, "expected a list of 1 to \(PostmarkAPI.maximumBatch) messages")
         }
-        var call = MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize)
+        var call = MailCall(isAllOrNothing: false, maximumMessageSize: request.maximumMessageSize)
         for item in items {
             try call.add { () throws(RequestError) in try message(ObjectReader(item, ignoresCase: true), of: request)
             }
@@ -41,7 +41,7 @@ struct PostmarkAPI: MailAPI {
         var fields = fields
         var mail = MailRequest()
         (mail.isTest, mail.needsUnsuppressedRecipient) = (isTest, true)
-        mail.unsubscribePlaceholders = [PostmarkAPI.placeholder]
+        mail.unsubscribePlaceholders = [PostmarkAPI.unsubscribePlaceholder]
         mail.from = try fields.mailbox("From")
         // The test token has no list of permitted senders, so only check that the sender's domain has a dot.
         if isTest, let from = mail.from?.address, !from.domain.contains(0x2e) {
@@ -61,13 +61,13 @@ struct PostmarkAPI: MailAPI {
                     isInline: disposition.map { $0 == "inline" } ?? (id?.hasPrefix(bytes: "cid:") == true),
                     contentID: id?.removing(prefix: "cid:") ?? id))
             file.ignore("ContentLength")
-            try file.end()
+            try file.rejectUnreadFields()
         }
         if let tag = try fields.text("Tag") { mail.addTags([tag]) }
         mail.labels += try fields.pairs("Metadata")
-        mail.tracking.opens = try fields.flag("TrackOpens")
+        mail.tracking.opens = try fields.trackingFlag("TrackOpens")
         if let links = try fields.value("TrackLinks")?.scalar("TrackLinks") { mail.tracking.setPostmarkLinks(links) }
-        mail.tracking.stream = try fields.value("MessageStream")?.scalar("MessageStream")
+        mail.tracking.postmarkMessageStream = try fields.value("MessageStream")?.scalar("MessageStream")
         fields.ignore("InlineCss")
         mail.template.library = request.templates
         for name in ["TemplateAlias", "TemplateId"] {
@@ -78,7 +78,7 @@ struct PostmarkAPI: MailAPI {
         if usesTemplate(request), mail.template.reference == nil {
             throw RequestError(.unknownTemplate, "TemplateId", "is missing: expected TemplateId or TemplateAlias")
         }
-        try fields.end()
+        try fields.rejectUnreadFields()
         return mail
     }
 
@@ -120,31 +120,31 @@ struct PostmarkAPI: MailAPI {
                     to: mail.to.isEmpty ? nil : mail.to, submittedAt: request.time.rfc3339,
                     messageID: mail.uuid(at: index, of: request), errorCode: 0,
                     message: mail.suppressed.map {
-                        "Message OK, but will not deliver to these \(PostmarkAPI.inactive($0))"
+                        "Message OK, but will not deliver to these \(PostmarkAPI.inactiveRecipientsMessage($0))"
                     }
                         ?? (mail.id == "test" ? "Test job accepted" : "OK"))
             case .failure(let error):
-                Outcome(errorCode: PostmarkAPI.code(error).code, message: PostmarkAPI.wording(error))
+                Outcome(errorCode: PostmarkAPI.code(error).code, message: PostmarkAPI.errorMessage(error))
             }
         }
         return isBatch(request) ? MailAPIAnswer(status: 200, answers) : MailAPIAnswer(status: 200, answers[0])
     }
 
     /// Postmark's text for suppressed recipients. Clients parse the addresses between the colon and the next sentence.
-    private static func inactive(_ addresses: [String]) -> String {
+    private static func inactiveRecipientsMessage(_ addresses: [String]) -> String {
         "inactive addresses: \(addresses.joined(separator: ", ").lowercased()). Inactive recipients are ones that have "
             + "generated a hard bounce, a spam complaint, or a manual suppression."
     }
 
     /// The error message. It uses Postmark's wording for the errors that clients recognise by their text.
-    private static func wording(_ error: RequestError) -> String {
+    private static func errorMessage(_ error: RequestError) -> String {
         switch (error.kind, error.addresses) {
         case (.suppressedRecipient, let addresses?):
-            "You tried to send to recipient(s) that have been marked as inactive. Found \(inactive(addresses))"
+            "You tried to send to recipient(s) that have been marked as inactive. Found \(inactiveRecipientsMessage(addresses))"
         case (.malformed, let addresses?):
             "Invalid '\(error.field ?? "")' address: '\(addresses.joined(separator: ", "))'."
         case (.missingKey, _), (.wrongKey, _): "Request does not contain a valid Server token: \(error.text)"
-        default: error.sentence
+        default: error.textWithField
         }
     }
 
@@ -165,6 +165,6 @@ struct PostmarkAPI: MailAPI {
 
     func answer(_ error: RequestError) -> MailAPIAnswer {
         let (status, code) = PostmarkAPI.code(error)
-        return MailAPIAnswer(status: status, Outcome(errorCode: code, message: PostmarkAPI.wording(error)))
+        return MailAPIAnswer(status: status, Outcome(errorCode: code, message: PostmarkAPI.errorMessage(error)))
     }
 }

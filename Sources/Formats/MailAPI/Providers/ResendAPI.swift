@@ -14,7 +14,7 @@ struct ResendAPI: MailAPI {
             throw RequestError(.malformed, "expected a list of 1 to \(ResendAPI.maximumBatch) emails")
         }
         var call = MailCall(
-            isWhole: request.header("x-batch-validation")?.lowercased() != "permissive",
+            isAllOrNothing: request.header("x-batch-validation")?.lowercased() != "permissive",
             maximumMessageSize: request.maximumMessageSize)
         for object in try ObjectReader.objects(items) {
             try call.add { () throws(RequestError) in try message(object, of: request) }
@@ -55,10 +55,10 @@ struct ResendAPI: MailAPI {
             mail.template.library = request.templates
             mail.template.setName(id, template.path("id"))
             mail.template.addData(template.value("variables"), template.path("variables"))
-            try template.end()
+            try template.rejectUnreadFields()
         }
         if let topic = try fields.text("topic_id") { try mail.tracking.setList(topic, fields.path("topic_id")) }
-        try fields.end()
+        try fields.rejectUnreadFields()
         return mail
     }
 
@@ -72,7 +72,7 @@ struct ResendAPI: MailAPI {
         let attachment = try Attachment(
             content(&file, mayBePlain: isText), name: name, type: type, isInline: id != nil, contentID: id)
         file.ignore("disposition")
-        try file.end()
+        try file.rejectUnreadFields()
         return attachment
     }
 
@@ -80,14 +80,14 @@ struct ResendAPI: MailAPI {
     /// (a Node `Buffer`), or plain text (calendar invitations from Laravel).
     private func content(_ file: inout ObjectReader, mayBePlain: Bool) throws(RequestError) -> MessagePart {
         let field = file.path("content")
-        var content = file.member("content")
+        var content = file.valueIncludingEmpty("content")
         if case .object(let members) = content { content = members.first { $0.name == "data" }?.value }
         switch content {
         case .text(let text):
             let encoded = BodyFile(text: text, isBase64: true)
             let isPlain = mayBePlain && !MessagePart.read(encoded) { _ in }
             return try MessagePart(isPlain ? BodyFile(text: text) : encoded, field)
-        case .numbers(let numbers): return try MessagePart(BodyFile(text: numbers), field)
+        case .byteList(let numbers): return try MessagePart(BodyFile(text: numbers), field)
         case .list(let items) where items.isEmpty: return try MessagePart(BodyFile(text: BodyText([])), field)
         case .null, nil: throw RequestError(.malformed, field, "is missing: expected base64 or a list of bytes")
         default: throw RequestError(.malformed, field, "expected base64 or a list of bytes from 0 to 255")
@@ -135,9 +135,9 @@ struct ResendAPI: MailAPI {
         guard isBatch(request) else { return MailAPIAnswer(status: 200, entries[0]) }
         var errors: [Batch.Failure] = []
         for (index, result) in results.enumerated() {
-            if case .failure(let error) = result { errors.append(.init(index: index, message: error.sentence)) }
+            if case .failure(let error) = result { errors.append(.init(index: index, message: error.textWithField)) }
         }
-        return MailAPIAnswer(status: 200, Batch(data: entries, errors: call.isWhole ? nil : errors))
+        return MailAPIAnswer(status: 200, Batch(data: entries, errors: call.isAllOrNothing ? nil : errors))
     }
 
     /// Uses only error names that the SDKs know, because the PHP SDK reports success for any other.
@@ -155,7 +155,7 @@ struct ResendAPI: MailAPI {
             case .notFound: (404, "not_found")
             case .wrongMethod: (405, "method_not_allowed")
             }
-        let message = error.kind == .wrongKey ? "API key is invalid: \(error.text)" : error.sentence
+        let message = error.kind == .wrongKey ? "API key is invalid: \(error.text)" : error.textWithField
         return MailAPIAnswer(status: status, Failure(statusCode: status, name: name, message: message))
     }
 }

@@ -3,19 +3,19 @@ internal import SMTP
 
 /// Amazon SES v2: `SendEmail` and `SendBulkEmail`.
 struct SESAPI: MailAPI {
-    static let placeholder = "{{amazonSESUnsubscribeUrl}}"
-    static let maximumBulk = 50
+    static let unsubscribePlaceholder = "{{amazonSESUnsubscribeUrl}}"
+    static let maximumBulkEntries = 50
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         let fields = try ObjectReader(try JSONReader.read(request.body))
         if request.path.hasSuffix("outbound-bulk-emails") { return try readBulk(fields, request) }
-        return try SESAPI.call(readSingle(fields, request), request)
+        return try SESAPI.makeMailCall(readSingle(fields, request), request)
     }
 
     /// Completes and checks a single message, for both versions of the API.
-    static func call(_ mail: MailRequest, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
+    static func makeMailCall(_ mail: MailRequest, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var mail = mail
-        usePlaceholders(in: &mail)
+        setTrackingPlaceholders(in: &mail)
         mail.takeTagsFromLabels()
         try mail.useReturnPath()
         let call = try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
@@ -24,8 +24,8 @@ struct SESAPI: MailAPI {
         throw RequestError(.refusedContent, "mail to the domain \"invalid\" is not accepted")
     }
 
-    static func usePlaceholders(in mail: inout MailRequest) {
-        (mail.unsubscribePlaceholders, mail.tracking.pixelTag) = ([placeholder], "{{ses:openTracker}}")
+    static func setTrackingPlaceholders(in mail: inout MailRequest) {
+        (mail.unsubscribePlaceholders, mail.tracking.pixelTag) = ([unsubscribePlaceholder], "{{ses:openTracker}}")
     }
 
     private func readSingle(_ fields: ObjectReader, _ request: MailAPIRequest) throws(RequestError) -> MailRequest {
@@ -41,18 +41,18 @@ struct SESAPI: MailAPI {
         if var list = try fields.object("ListManagementOptions") {
             let names = try [list.text("ContactListName"), list.text("TopicName")].compactMap(\.self)
             try mail.tracking.setList(names.joined(separator: "/"), list.path)
-            try list.end()
+            try list.rejectUnreadFields()
         }
-        try fields.end()
+        try fields.rejectUnreadFields()
         if var raw = try content.object("Raw") {
             try mail.setRaw(raw.file("Data"))
-            try raw.end()
+            try raw.rejectUnreadFields()
         } else if var simple = try content.object("Simple") {
             try readSimple(&simple, into: &mail)
         } else if var template = try content.object("Template") {
-            if let variables = try readTemplate(&template, into: &mail) { try mail.fill(variables) }
+            if let variables = try readTemplate(&template, into: &mail) { try mail.substitute(variables) }
         }
-        try content.end()
+        try content.rejectUnreadFields()
         return mail
     }
 
@@ -66,8 +66,8 @@ struct SESAPI: MailAPI {
         guard var overrides = try fields.object("ConfigurationOverrides"),
             var tracking = try overrides.object("Tracking")
         else { return }
-        mail.tracking.opens = try tracking.flag("OpenTrackingEnabled")
-        mail.tracking.clicks = try tracking.flag("ClickTrackingEnabled").map { $0 ? .html : .none }
+        mail.tracking.opens = try tracking.trackingFlag("OpenTrackingEnabled")
+        mail.tracking.clicks = try tracking.trackingFlag("ClickTrackingEnabled").map { $0 ? .html : .none }
     }
 
     private func readDestination(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
@@ -75,7 +75,7 @@ struct SESAPI: MailAPI {
         mail.to = try destination.mailboxes("ToAddresses")
         mail.cc = try destination.mailboxes("CcAddresses")
         mail.bcc = try destination.mailboxes("BccAddresses")
-        try destination.end()
+        try destination.rejectUnreadFields()
     }
 
     private func readSimple(_ simple: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
@@ -83,10 +83,10 @@ struct SESAPI: MailAPI {
         if var body = try simple.object("Body") {
             mail.text = try content("Text", of: &body) { fields throws(RequestError) in try fields.body("Data") }
             mail.html = try content("Html", of: &body) { fields throws(RequestError) in try fields.body("Data") }
-            try body.end()
+            try body.rejectUnreadFields()
         }
-        try readExtras(&simple, into: &mail)
-        try simple.end()
+        try readHeadersAndAttachments(&simple, into: &mail)
+        try simple.rejectUnreadFields()
     }
 
     /// Reads a `{ Data, Charset }` object. `Charset` is ignored: the data is UTF-8, like all JSON, and is sent as UTF-8.
@@ -96,11 +96,13 @@ struct SESAPI: MailAPI {
         guard var content = try fields.object(name) else { return nil }
         content.ignore("Charset")
         let value = try read(&content)
-        try content.end()
+        try content.rejectUnreadFields()
         return value
     }
 
-    private func readExtras(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+    private func readHeadersAndAttachments(_ fields: inout ObjectReader, into mail: inout MailRequest)
+        throws(RequestError)
+    {
         mail.headers = try fields.namedValues("Headers", name: "Name", value: "Value")
         for var file in try fields.objects("Attachments") {
             mail.attachments.append(
@@ -108,7 +110,7 @@ struct SESAPI: MailAPI {
                     file.file("RawContent"), name: file.text("FileName"), type: file.text("ContentType"),
                     isInline: file.text("ContentDisposition") == "INLINE", contentID: file.text("ContentId")))
             file.ignore("ContentDescription", "ContentTransferEncoding")
-            try file.end()
+            try file.rejectUnreadFields()
         }
     }
 
@@ -123,26 +125,26 @@ struct SESAPI: MailAPI {
             mail.subject = try content.text("Subject")
             mail.text = try content.body("Text")
             mail.html = try content.body("Html")
-            try content.end()
+            try content.rejectUnreadFields()
         }
-        try readExtras(&template, into: &mail)
+        try readHeadersAndAttachments(&template, into: &mail)
         var variables = mail.template.reference == nil ? Variables(.braces, template.path("TemplateData")) : nil
-        try readData("TemplateData", of: &template, into: &variables, &mail)
+        try readTemplateData("TemplateData", of: &template, into: &variables, &mail)
         return variables
     }
 
     /// The template's name, given either the name or an ARN that ends in `:template/NAME`.
     static func templateName(_ text: String) -> String { text.split(bytes: ":template/").last ?? text }
 
-    private func readData(
+    private func readTemplateData(
         _ name: String, of template: inout ObjectReader, into variables: inout Variables?, _ mail: inout MailRequest
     ) throws(RequestError) {
-        if let text = try template.source(name), !text.isEmpty {
+        if let text = try template.undecodedText(name), !text.isEmpty {
             let data = try JSONNode(document: text, template.path(name))
             if variables == nil { mail.template.addData(data, template.path(name)) }
             try variables?.add(data)
         }
-        try template.end()
+        try template.rejectUnreadFields()
     }
 
     // MARK: Bulk mail
@@ -157,14 +159,14 @@ struct SESAPI: MailAPI {
         }
         let defaults = try readTemplate(&template, into: &common)
         let entries = try fields.objects("BulkEmailEntries")
-        try content.end()
-        try fields.end()
-        guard (1...SESAPI.maximumBulk).contains(entries.count) else {
-            throw RequestError(.malformed, "BulkEmailEntries", "expected 1 to \(SESAPI.maximumBulk) entries")
+        try content.rejectUnreadFields()
+        try fields.rejectUnreadFields()
+        guard (1...SESAPI.maximumBulkEntries).contains(entries.count) else {
+            throw RequestError(.malformed, "BulkEmailEntries", "expected 1 to \(SESAPI.maximumBulkEntries) entries")
         }
-        SESAPI.usePlaceholders(in: &common)
+        SESAPI.setTrackingPlaceholders(in: &common)
         try common.prepareForCopies()
-        var call = MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize)
+        var call = MailCall(isAllOrNothing: false, maximumMessageSize: request.maximumMessageSize)
         for entry in entries { try call.add { () throws(RequestError) in try personalized(common, defaults, entry) } }
         return call
     }
@@ -179,13 +181,13 @@ struct SESAPI: MailAPI {
         mail.replaceHeaders(try entry.namedValues("ReplacementHeaders", name: "Name", value: "Value"))
         if var content = try entry.object("ReplacementEmailContent") {
             if var template = try content.object("ReplacementTemplate") {
-                try readData("ReplacementTemplateData", of: &template, into: &variables, &mail)
+                try readTemplateData("ReplacementTemplateData", of: &template, into: &variables, &mail)
             }
-            try content.end()
+            try content.rejectUnreadFields()
         }
-        try entry.end()
+        try entry.rejectUnreadFields()
         mail.takeTagsFromLabels()
-        if let variables { try mail.fill(variables) }
+        if let variables { try mail.substitute(variables) }
         return mail
     }
 
@@ -226,7 +228,7 @@ struct SESAPI: MailAPI {
                 results: results.map { result in
                     switch result {
                     case .success(let mail): Bulk.Entry(status: "SUCCESS", messageID: mail.id)
-                    case .failure(let error): Bulk.Entry(status: SESAPI.status(error), error: error.sentence)
+                    case .failure(let error): Bulk.Entry(status: SESAPI.status(error), error: error.textWithField)
                     }
                 }))
     }
@@ -243,12 +245,12 @@ struct SESAPI: MailAPI {
     }
 
     /// The error message. It starts with Amazon's wording for the errors that clients recognise by their text.
-    static func wording(_ error: RequestError) -> String {
+    static func errorMessage(_ error: RequestError) -> String {
         switch error.kind {
-        case .wrongKey: "The security token included in the request is invalid: \(error.sentence)"
-        case .foreignSender: "Email address is not verified. \(error.sentence)"
-        case .tooFast: "Maximum sending rate exceeded. \(error.sentence)"
-        default: error.sentence
+        case .wrongKey: "The security token included in the request is invalid: \(error.textWithField)"
+        case .foreignSender: "Email address is not verified. \(error.textWithField)"
+        case .tooFast: "Maximum sending rate exceeded. \(error.textWithField)"
+        default: error.textWithField
         }
     }
 
@@ -267,7 +269,7 @@ struct SESAPI: MailAPI {
             case .notNow: (503, "ServiceUnavailable")
             case .wrongMethod: (405, "BadRequestException")
             }
-        var answer = MailAPIAnswer(status: status, Failure(message: SESAPI.wording(error)))
+        var answer = MailAPIAnswer(status: status, Failure(message: SESAPI.errorMessage(error)))
         answer.headers.append(("x-amzn-ErrorType", name))
         return answer
     }

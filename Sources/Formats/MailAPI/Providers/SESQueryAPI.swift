@@ -14,16 +14,16 @@ struct SESQueryAPI: MailAPI {
             throw RequestError(.notFound, "Action", "expected one of \(names), got \"\(action)\"")
         }
         var mail = MailRequest()
-        mail.from = try Mailbox.one(try form.text("Source"), "Source")
+        mail.from = try Mailbox.parseSingle(try form.text("Source"), "Source")
         if action == "SendRawEmail" {
-            mail.to = try Mailbox.list(try list("Destinations", &form), "Destinations")
-            guard let data = try form.single("RawMessage.Data") else {
+            mail.to = try Mailbox.parseList(try list("Destinations", &form), "Destinations")
+            guard let data = try form.readSingleField("RawMessage.Data") else {
                 throw RequestError(.malformed, "RawMessage.Data", "is missing")
             }
             try mail.setRaw(MessagePart(BodyFile(text: data.value, isBase64: true), data.name))
         } else {
-            mail.replyTo = try Mailbox.list(try list("ReplyToAddresses", &form), "ReplyToAddresses")
-            mail.envelopeSender = try Mailbox.one(try form.text("ReturnPath"), "ReturnPath")?.address
+            mail.replyTo = try Mailbox.parseList(try list("ReplyToAddresses", &form), "ReplyToAddresses")
+            mail.envelopeSender = try Mailbox.parseSingle(try form.text("ReturnPath"), "ReturnPath")?.address
             try readDestination("Destination", &form, into: &mail)
         }
         if action == "SendEmail" {
@@ -34,55 +34,61 @@ struct SESQueryAPI: MailAPI {
             guard let name = try form.text("Template") else { throw RequestError(.malformed, "Template", "is missing") }
             mail.template.library = request.templates
             mail.template.setName(name, "Template")
-            for field in ["TemplateData", "DefaultTemplateData"] { try readData(field, &form, into: &mail) }
+            for field in ["TemplateData", "DefaultTemplateData"] { try readTemplateData(field, &form, into: &mail) }
         }
         mail.labels = try tags("Tags", &form) + tags("DefaultTags", &form)
-        _ = form.all {
+        _ = form.readFields {
             $0.hasSuffix("Arn") || $0.hasSuffix(".Charset") || $0 == "Version" || $0 == "ConfigurationSetName"
         }
-        if action != SESQueryAPI.bulkAction { try form.end() }
-        var call = action == SESQueryAPI.bulkAction ? try bulk(mail, &form, request) : try SESAPI.call(mail, request)
-        call.action = action
+        if action != SESQueryAPI.bulkAction { try form.rejectUnreadFields() }
+        var call =
+            action == SESQueryAPI.bulkAction
+            ? try readBulk(mail, &form, request) : try SESAPI.makeMailCall(mail, request)
+        call.sesAction = action
         return call
     }
 
-    private func bulk(_ common: MailRequest, _ form: inout FormReader, _ request: MailAPIRequest) throws(RequestError)
+    private func readBulk(_ common: MailRequest, _ form: inout FormReader, _ request: MailAPIRequest)
+        throws(RequestError)
         -> MailCall
     {
-        var (common, call) = (common, MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize))
-        SESAPI.usePlaceholders(in: &common)
+        var (common, call) = (common, MailCall(isAllOrNothing: false, maximumMessageSize: request.maximumMessageSize))
+        SESAPI.setTrackingPlaceholders(in: &common)
         try common.prepareForCopies()
-        for number in 1...SESAPI.maximumBulk {
+        for number in 1...SESAPI.maximumBulkEntries {
             let entry = "Destinations.member.\(number)."
-            guard !form.all({ $0.hasPrefix(bytes: entry) }).isEmpty else { break }
+            guard !form.readFields({ $0.hasPrefix(bytes: entry) }).isEmpty else { break }
             try call.add { () throws(RequestError) in
                 var mail = common
                 try readDestination(entry + "Destination", &form, into: &mail)
-                try readData(entry + "ReplacementTemplateData", &form, into: &mail)
+                try readTemplateData(entry + "ReplacementTemplateData", &form, into: &mail)
                 mail.labels = try mail.labels.replacing(with: tags(entry + "ReplacementTags", &form))
                 mail.takeTagsFromLabels()
                 return mail
             }
         }
         guard !call.messages.isEmpty,
-            form.all("Destinations.member.\(SESAPI.maximumBulk + 1).Destination.ToAddresses.member.1").isEmpty
+            form.readFields("Destinations.member.\(SESAPI.maximumBulkEntries + 1).Destination.ToAddresses.member.1")
+                .isEmpty
         else {
-            throw RequestError(.malformed, "Destinations", "expected 1 to \(SESAPI.maximumBulk) entries")
+            throw RequestError(.malformed, "Destinations", "expected 1 to \(SESAPI.maximumBulkEntries) entries")
         }
-        try form.end()
+        try form.rejectUnreadFields()
         return call
     }
 
     private func readDestination(_ name: String, _ form: inout FormReader, into mail: inout MailRequest)
         throws(RequestError)
     {
-        mail.to = try Mailbox.list(try list("\(name).ToAddresses", &form), "\(name).ToAddresses")
-        mail.cc = try Mailbox.list(try list("\(name).CcAddresses", &form), "\(name).CcAddresses")
-        mail.bcc = try Mailbox.list(try list("\(name).BccAddresses", &form), "\(name).BccAddresses")
+        mail.to = try Mailbox.parseList(try list("\(name).ToAddresses", &form), "\(name).ToAddresses")
+        mail.cc = try Mailbox.parseList(try list("\(name).CcAddresses", &form), "\(name).CcAddresses")
+        mail.bcc = try Mailbox.parseList(try list("\(name).BccAddresses", &form), "\(name).BccAddresses")
     }
 
-    private func readData(_ name: String, _ form: inout FormReader, into mail: inout MailRequest) throws(RequestError) {
-        guard let data = try form.single(name), !data.value.isEmpty else { return }
+    private func readTemplateData(_ name: String, _ form: inout FormReader, into mail: inout MailRequest)
+        throws(RequestError)
+    {
+        guard let data = try form.readSingleField(name), !data.value.isEmpty else { return }
         mail.template.addData(try JSONNode(document: data.value, name), name)
     }
 
@@ -101,7 +107,7 @@ struct SESQueryAPI: MailAPI {
     func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
-        let (action, id) = (call.action, results.lazy.compactMap { try? $0.get() }.first?.id ?? "")
+        let (action, id) = (call.sesAction, results.lazy.compactMap { try? $0.get() }.first?.id ?? "")
         let content =
             action == SESQueryAPI.bulkAction
             ? "<Status>\(results.map(status).joined())</Status>" : "<MessageId>\(id)</MessageId>"
@@ -124,7 +130,7 @@ struct SESQueryAPI: MailAPI {
                 case .notNow: "TransientFailure"
                 default: "MessageRejected"
                 }
-            return "<member><Status>\(code)</Status><Error>\(error.sentence.xmlEscaped)</Error></member>"
+            return "<member><Status>\(code)</Status><Error>\(error.textWithField.xmlEscaped)</Error></member>"
         }
     }
 
@@ -145,7 +151,7 @@ struct SESQueryAPI: MailAPI {
             case .notFound: (400, "InvalidAction")
             case .wrongMethod: (405, "InvalidAction")
             }
-        let text = SESAPI.wording(error).xmlEscaped
+        let text = SESAPI.errorMessage(error).xmlEscaped
         return xml(
             status,
             "<ErrorResponse xmlns=\"\(SESQueryAPI.namespace)\"><Error><Type>\(status < 500 ? "Sender" : "Receiver")</Type>"

@@ -6,10 +6,10 @@ struct SendGridAPI: MailAPI {
     static let unsubscribePlaceholders = ["global_unsubscribe", "group_unsubscribe", "preferences"].flatMap { name in
         ["<%asm_\(name)_url%>", "%asm_\(name)_raw_url%"]
     }
-    static let changesContent = "is not supported, and ignoring it would change what recipients get"
+    static let unsupportedOptionReason = "is not supported, and ignoring it would change what recipients get"
     private static let maximumPersonalizations = 1000
     /// The limit for a footer, in bytes. The message size limit does not cover it, because it is added after that check.
-    private static let maximumFooter = 16 << 10
+    private static let maximumFooterBytes = 16 << 10
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var fields = try ObjectReader(try JSONReader.read(request.body), ignoresCase: true)
@@ -22,17 +22,19 @@ struct SendGridAPI: MailAPI {
         common.headers = try fields.pairs("headers")
         common.sendAt = try fields.integer("send_at").map(DateText.time(unix:))
         common.addTags(try fields.texts("categories"), as: "category")
-        common.setBatch(try fields.text("batch_id"))
+        common.setBatchID(try fields.text("batch_id"))
         let arguments = try common.readMetadata(fields.value("custom_args"), "custom_args").replacing(with: [])
         let sections = try fields.pairs("sections")
-        (common.template.library, common.template.wrapsRequest) = (request.templates, true)
+        (common.template.library, common.template.wrapsRequestContent) = (request.templates, true)
         common.template.setName(try fields.text("template_id"), "template_id")
-        if var groups = try fields.object("asm") { try SendGridAPI.readGroup("group_id", of: &groups, into: &common) }
+        if var groups = try fields.object("asm") {
+            try SendGridAPI.readUnsubscribeGroup("group_id", of: &groups, into: &common)
+        }
         fields.ignore("ip_pool_name")
         if var settings = try fields.object("mail_settings") { try readMailSettings(&settings, into: &common) }
         if var settings = try fields.object("tracking_settings") { try readTracking(&settings, into: &common) }
         let entries = try fields.objects("personalizations")
-        try fields.end()
+        try fields.rejectUnreadFields()
         guard (1...SendGridAPI.maximumPersonalizations).contains(entries.count) else {
             throw RequestError(
                 .malformed, "personalizations", "expected 1 to \(SendGridAPI.maximumPersonalizations) entries")
@@ -65,8 +67,8 @@ struct SendGridAPI: MailAPI {
         mail.template.addData(entry.value("dynamic_template_data"), entry.path("dynamic_template_data"))
         try mail.template.rejectUnusedData(without: "template_id")
         let substitutions = try entry.pairs("substitutions", nullAsEmpty: true)
-        try entry.end()
-        try mail.fill(Variables(substitutions: substitutions, sections: sections, entry.path("substitutions")))
+        try entry.rejectUnreadFields()
+        try mail.substitute(Variables(substitutions: substitutions, sections: sections, entry.path("substitutions")))
         return mail
     }
 
@@ -87,7 +89,7 @@ struct SendGridAPI: MailAPI {
             case "text/x-amp-html": mail.amp = part
             default: mail.alternatives.append((type, part))
             }
-            try content.end()
+            try content.rejectUnreadFields()
         }
         for var file in try fields.objects("attachments") {
             mail.attachments.append(
@@ -97,37 +99,38 @@ struct SendGridAPI: MailAPI {
                     contentID: file.firstText("content_id", "contentId")))
             // The Go library has this field, which SendGrid ignores.
             file.ignore("name")
-            try file.end()
+            try file.rejectUnreadFields()
         }
     }
 
     private func readMailSettings(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
         if var sandbox = try settings.object("sandbox_mode") {
             mail.isTest = try sandbox.boolean("enable") ?? false
-            try sandbox.end()
+            try sandbox.rejectUnreadFields()
         }
-        if try enabled("footer", in: &settings) != nil {
-            throw RequestError(.malformed, settings.path("footer"), SendGridAPI.changesContent)
+        if try enabledSetting("footer", in: &settings) != nil {
+            throw RequestError(.malformed, settings.path("footer"), SendGridAPI.unsupportedOptionReason)
         }
-        let bypassesAll = try enabled("bypass_list_management", in: &settings) != nil
-        mail.bypass.bounces = try enabled("bypass_bounce_management", in: &settings) != nil || bypassesAll
-        mail.bypass.complaints = try enabled("bypass_spam_management", in: &settings) != nil || bypassesAll
-        mail.bypass.unsubscribes = try enabled("bypass_unsubscribe_management", in: &settings) != nil || bypassesAll
-        if var copy = try enabled("bcc", in: &settings) {
+        let bypassesAll = try enabledSetting("bypass_list_management", in: &settings) != nil
+        mail.bypass.bounces = try enabledSetting("bypass_bounce_management", in: &settings) != nil || bypassesAll
+        mail.bypass.complaints = try enabledSetting("bypass_spam_management", in: &settings) != nil || bypassesAll
+        mail.bypass.unsubscribes =
+            try enabledSetting("bypass_unsubscribe_management", in: &settings) != nil || bypassesAll
+        if var copy = try enabledSetting("bcc", in: &settings) {
             mail.bcc.append(try Mailbox(address: copy.text("email") ?? "", copy.path("email")))
         }
         settings.ignore("spam_check")
-        try settings.end()
+        try settings.rejectUnreadFields()
     }
 
     private func readTracking(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
         if var opens = try settings.object("open_tracking") { try SendGridAPI.readOpens(&opens, into: &mail) }
         if var clicks = try settings.object("click_tracking") { try SendGridAPI.readClicks(&clicks, into: &mail) }
-        guard var subscription = try enabled("subscription_tracking", in: &settings) else { return }
+        guard var subscription = try enabledSetting("subscription_tracking", in: &settings) else { return }
         try SendGridAPI.readSubscription(&subscription, ("substitution_tag", "text", "html"), into: &mail)
     }
 
-    private func enabled(_ name: String, in settings: inout ObjectReader) throws(RequestError) -> ObjectReader? {
+    private func enabledSetting(_ name: String, in settings: inout ObjectReader) throws(RequestError) -> ObjectReader? {
         guard var setting = try settings.object(name), try setting.boolean("enable") == true else { return nil }
         return setting
     }
@@ -136,10 +139,10 @@ struct SendGridAPI: MailAPI {
         var mailboxes: [Mailbox] = []
         for var object in objects {
             let (name, address) = try (object.text("name"), object.text("email"))
-            try object.end()
+            try object.rejectUnreadFields()
             if name == nil, address == nil { continue }
             // Some clients put `Name <address>` into `email`.
-            guard var mailbox = try Mailbox.one(address, object.path("email")) else {
+            guard var mailbox = try Mailbox.parseSingle(address, object.path("email")) else {
                 throw RequestError(.malformed, object.path("email"), "is missing")
             }
             if let name { try mailbox.setName(name, object.path("name")) }
@@ -181,35 +184,36 @@ extension [NamedValue] {
 /// Reads the tracking settings, which the API and the `X-SMTPAPI` header field share.
 extension SendGridAPI {
     static func readOpens(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
-        mail.tracking.opens = try settings.flag("enable")
-        mail.tracking.pixelTag = try tag(settings.firstText("substitution_tag", "replace"), settings.path)
+        mail.tracking.opens = try settings.trackingFlag("enable")
+        mail.tracking.pixelTag = try validatedSubstitutionTag(
+            settings.firstText("substitution_tag", "replace"), settings.path)
     }
 
     static func readClicks(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
-        guard let isOn = try settings.flag("enable") else { return }
+        guard let isOn = try settings.trackingFlag("enable") else { return }
         mail.tracking.clicks =
-            try !isOn ? TrackingOptions.Clicks.none : settings.flag("enable_text") == true ? .both : .html
+            try !isOn ? TrackingOptions.Clicks.none : settings.trackingFlag("enable_text") == true ? .both : .html
     }
 
     /// Reads subscription tracking. As at SendGrid, the unsubscribe link replaces the tag, or becomes a footer if there is no tag.
     static func readSubscription(
         _ settings: inout ObjectReader, _ names: (tag: String, text: String, html: String), into mail: inout MailRequest
     ) throws(RequestError) {
-        if let tag = try tag(settings.text(names.tag), settings.path(names.tag)) {
+        if let tag = try validatedSubstitutionTag(settings.text(names.tag), settings.path(names.tag)) {
             mail.unsubscribePlaceholders.append(tag)
             return
         }
-        mail.tracking.implyList(settings.path)
+        mail.tracking.setDefaultListIfMissing(settings.path)
         func footer(_ name: String) throws(RequestError) -> String? {
             let text = try settings.text(name)
-            guard text?.utf8.count ?? 0 > maximumFooter else { return text }
-            throw .tooLong(settings.path(name), limit: maximumFooter)
+            guard text?.utf8.count ?? 0 > maximumFooterBytes else { return text }
+            throw .tooLong(settings.path(name), limit: maximumFooterBytes)
         }
         mail.tracking.footer = try .init(text: footer(names.text), html: footer(names.html))
     }
 
     /// Reads an unsubscribe group. Clients in typed languages send 0 for no group.
-    static func readGroup(_ name: String, of fields: inout ObjectReader, into mail: inout MailRequest)
+    static func readUnsubscribeGroup(_ name: String, of fields: inout ObjectReader, into mail: inout MailRequest)
         throws(RequestError)
     {
         guard let group = try fields.integer(name), group != 0 else { return }
@@ -217,7 +221,7 @@ extension SendGridAPI {
         mail.tracking.footer = .init()
     }
 
-    private static func tag(_ text: String?, _ field: String) throws(RequestError) -> String? {
+    private static func validatedSubstitutionTag(_ text: String?, _ field: String) throws(RequestError) -> String? {
         guard text?.utf8.count ?? 0 > Placeholders.maximumLength else { return text }
         throw .tooLong(field, limit: Placeholders.maximumLength)
     }

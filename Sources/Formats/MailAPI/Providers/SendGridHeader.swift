@@ -7,7 +7,7 @@ struct SendGridHeader: Sendable {
     /// For each placeholder, one value for each recipient.
     private var substitutions: [(name: String, values: [JSONNode])] = []
     private var sections: [NamedValue] = []
-    private var times: [JSONNode] = []
+    private var sendTimes: [JSONNode] = []
 
     static func apply(_ value: String, to mail: inout MailRequest) throws(RequestError) {
         // The field is unfolded first, because a fold may lie inside a string, where a line break is not valid JSON.
@@ -19,14 +19,14 @@ struct SendGridHeader: Sendable {
         mail.addTags(try fields.texts("category"), as: "category")
         let arguments = try mail.readMetadata(fields.value("unique_args"), fields.path("unique_args"))
         mail.labels += arguments
-        mail.setBatch(try fields.text("batch_id"))
+        mail.setBatchID(try fields.text("batch_id"))
         if let time = try fields.integer("send_at") { mail.sendAt = DateText.time(unix: time) }
-        try SendGridAPI.readGroup("asm_group_id", of: &fields, into: &mail)
+        try SendGridAPI.readUnsubscribeGroup("asm_group_id", of: &fields, into: &mail)
         fields.ignore("ip_pool", "asm_groups_to_display")
         if var filters = try fields.object("filters") { try apply(&filters, to: &mail) }
         var header = SendGridHeader()
         header.sections = try fields.pairs("section")
-        header.times = try list(fields.value("send_each_at"), fields.path("send_each_at"))
+        header.sendTimes = try list(fields.value("send_each_at"), fields.path("send_each_at"))
         if let node = fields.value("sub") {
             guard case .object(let members) = node else {
                 throw RequestError(.malformed, fields.path("sub"), "expected an object")
@@ -36,8 +36,10 @@ struct SendGridHeader: Sendable {
             }
         }
         let recipients = try fields.mailboxes("to")
-        try fields.end()
-        guard !recipients.isEmpty || !header.substitutions.isEmpty || !header.sections.isEmpty || !header.times.isEmpty
+        try fields.rejectUnreadFields()
+        guard
+            !recipients.isEmpty || !header.substitutions.isEmpty || !header.sections.isEmpty
+                || !header.sendTimes.isEmpty
         else { return }
         // As at SendGrid, the recipients in `X-SMTPAPI` replace the message's own `To`, which is only a placeholder.
         if !recipients.isEmpty { mail.to = recipients }
@@ -59,7 +61,7 @@ struct SendGridHeader: Sendable {
         }
         for name in ["footer", "template", "templates"] {
             guard let settings = try enabled(name) else { continue }
-            throw RequestError(.malformed, settings.path, SendGridAPI.changesContent)
+            throw RequestError(.malformed, settings.path, SendGridAPI.unsupportedOptionReason)
         }
         if var settings = try enabled("subscriptiontrack") {
             try SendGridAPI.readSubscription(&settings, ("replace", "text/plain", "text/html"), into: &mail)
@@ -78,12 +80,13 @@ struct SendGridHeader: Sendable {
         if try enabled("bypass_spam_management") != nil { mail.bypass.complaints = true }
         if try enabled("bypass_unsubscribe_management") != nil { mail.bypass.unsubscribes = true }
         filters.ignore("ganalytics", "spamcheck", "dkim", "domainkeys", "gravatar")
-        try filters.end()
+        try filters.rejectUnreadFields()
     }
 
-    func checkLists(recipients: Int) throws(RequestError) {
+    func checkListLengths(recipients: Int) throws(RequestError) {
         let lists =
-            substitutions.map { ("sub.\($0.name)", $0.values) } + (times.isEmpty ? [] : [("send_each_at", times)])
+            substitutions.map { ("sub.\($0.name)", $0.values) }
+            + (sendTimes.isEmpty ? [] : [("send_each_at", sendTimes)])
         guard let (name, values) = lists.first(where: { $1.count != recipients }) else { return }
         throw RequestError(
             .malformed, "\(SendGridHeader.name).\(name)",
@@ -98,9 +101,9 @@ struct SendGridHeader: Sendable {
             }
             return (name, text)
         }
-        try mail.fill(Variables(substitutions: pairs, sections: sections, field))
-        guard !times.isEmpty else { return }
-        guard let seconds = try times[index].scalar(field).flatMap({ Int($0) }) else {
+        try mail.substitute(Variables(substitutions: pairs, sections: sections, field))
+        guard !sendTimes.isEmpty else { return }
+        guard let seconds = try sendTimes[index].scalar(field).flatMap({ Int($0) }) else {
             throw RequestError(.malformed, "\(SendGridHeader.name).send_each_at", "expected Unix times")
         }
         mail.sendAt = DateText.time(unix: seconds)
@@ -113,9 +116,9 @@ extension Variables {
         try self.init(literal: substitutions, field)
         guard !sections.isEmpty else { return }
         func expanded(_ pairs: [NamedValue], by variables: Variables) throws(RequestError) -> [NamedValue] {
-            var room = BodyText.maximumField
+            var room = BodyText.maximumFieldBytes
             return try pairs.map { name, value throws(RequestError) in
-                let text = try variables.filled(value, limit: room)
+                let text = try variables.substituted(value, limit: room)
                 room -= min(room, text.utf8.count)
                 return (name, text)
             }

@@ -58,7 +58,7 @@ extension [UInt8] {
     private mutating func append(_ options: RecipientOptions, _ offers: Capabilities) {
         if let notify = options.notify {
             append(text: " NOTIFY=")
-            append(contentsOf: notify.words.joined(separator: ",").utf8)
+            append(contentsOf: notify.keywords.joined(separator: ",").utf8)
         }
         guard !options.originalRecipient.isEmpty else { return }
         append(text: " ORCPT=")
@@ -83,7 +83,7 @@ extension [UInt8] {
 }
 
 extension RecipientOptions.Notify {
-    fileprivate var words: [String] {
+    fileprivate var keywords: [String] {
         if isEmpty { return ["NEVER"] }
         let events: [(event: Self, word: String)] = [
             (.success, "SUCCESS"), (.failure, "FAILURE"), (.delay, "DELAY"),

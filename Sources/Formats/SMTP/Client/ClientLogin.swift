@@ -4,23 +4,23 @@ struct ClientLogin: Hashable, Sendable {
     enum Step: Hashable, Sendable {
         case write([UInt8])
         /// The caller must respond to this base64 challenge, or give the initial response if it is nil.
-        case ask(mechanism: String, challenge: String?)
+        case needsResponse(mechanism: String, challenge: String?)
         case done
         /// The reply is the upstream's rejection; nil if the login failed for another reason.
         case failed(String, Reply?)
     }
 
     /// The length limit for the AUTH command, as some servers reject longer ones. A longer initial response waits for the 334.
-    private static let maximumCommand = 512
+    private static let maximumCommandLength = 512
     /// No SASL mechanism needs more challenges than this.
     private static let maximumChallenges = 8
 
     private var mechanism = ""
     /// AUTH has not been sent yet.
-    private var isNew = true
+    private var needsAuthCommand = true
     /// An initial response that was too long for the AUTH command.
-    private var held: String?
-    private var challenges = 0
+    private var deferredInitialResponse: String?
+    private var challengeCount = 0
     /// The mechanism has finished, and has verified the upstream's proof if it requires one.
     private var isComplete = false
 
@@ -34,25 +34,25 @@ struct ClientLogin: Hashable, Sendable {
             return .failed("offers AUTH \(names), but Baton can use only: \(known.joined(separator: " "))", nil)
         }
         self.mechanism = mechanism
-        return .ask(mechanism: mechanism, challenge: nil)
+        return .needsResponse(mechanism: mechanism, challenge: nil)
     }
 
     /// - Parameter text: The response in base64. Nil on the first call means that there is no initial response; on a
     ///   later call, that the challenge was invalid and the login is cancelled.
     mutating func answer(_ text: String?, isComplete: Bool) -> Step {
         self.isComplete = isComplete
-        guard isNew else {
+        guard needsAuthCommand else {
             // `*` cancels the exchange, and the upstream replies 501.
             return .write(Array("\(text ?? "*")\r\n".utf8))
         }
-        isNew = false
+        needsAuthCommand = false
         var command = "AUTH \(mechanism)"
         if let text {
             let response = text.isEmpty ? "=" : text
-            if command.utf8.count + response.utf8.count + 3 <= ClientLogin.maximumCommand {
+            if command.utf8.count + response.utf8.count + 3 <= ClientLogin.maximumCommandLength {
                 command += " \(response)"
             } else {
-                held = text
+                deferredInitialResponse = text
             }
         }
         return .write(Array("\(command)\r\n".utf8))
@@ -67,9 +67,11 @@ struct ClientLogin: Hashable, Sendable {
             return .done
         }
         guard reply.code == 334 else { return .failed("rejected the login (\(mechanism))", reply) }
-        if let response = held.take() { return .write(Array("\(response)\r\n".utf8)) }
-        challenges += 1
-        guard challenges <= ClientLogin.maximumChallenges else { return .failed("sent too many AUTH challenges", nil) }
-        return .ask(mechanism: mechanism, challenge: String(decoding: reply.text, as: UTF8.self))
+        if let response = deferredInitialResponse.take() { return .write(Array("\(response)\r\n".utf8)) }
+        challengeCount += 1
+        guard challengeCount <= ClientLogin.maximumChallenges else {
+            return .failed("sent too many AUTH challenges", nil)
+        }
+        return .needsResponse(mechanism: mechanism, challenge: String(decoding: reply.text, as: UTF8.self))
     }
 }

@@ -10,7 +10,7 @@ extension ClientSession {
         case .ehlo:
             if reply.isSuccess {
                 capabilities = Capabilities(ehlo: reply)
-                secureOrOpen(&actions)
+                startTLSOrContinue(&actions)
             } else if reply.isPermanent, !isEncrypted {
                 output.append(text: "HELO ")
                 output.append(contentsOf: configuration.helo)
@@ -22,14 +22,14 @@ extension ClientSession {
         case .helo:
             guard reply.isSuccess else { return fail("rejected EHLO and HELO", reply, &actions) }
             capabilities = Capabilities()
-            secureOrOpen(&actions)
+            startTLSOrContinue(&actions)
         case .startTLS:
             if reply.isSuccess {
                 phase = .handshake
                 parser = ReplyParser()
                 actions.append(.startTLS)
             } else if configuration.tls == .opportunistic, reply.code != 421, reply.code >= 400 {
-                logInOrOpen(&actions)
+                logInOrBecomeReady(&actions)
             } else {
                 fail("rejected STARTTLS", reply, &actions)
             }
@@ -40,7 +40,7 @@ extension ClientSession {
             phase = .reset
         case .reset:
             guard reply.isSuccess else { return fail("rejected RSET", reply, &actions) }
-            open(&actions)
+            becomeReady(&actions)
         case .handshake, .closed: break
         case .open: handleTransactionReply(reply, &actions)
         }
@@ -53,8 +53,8 @@ extension ClientSession {
         phase = .ehlo
     }
 
-    private mutating func secureOrOpen(_ actions: inout [Action]) {
-        if configuration.tls == .off || isEncrypted { return logInOrOpen(&actions) }
+    private mutating func startTLSOrContinue(_ actions: inout [Action]) {
+        if configuration.tls == .off || isEncrypted { return logInOrBecomeReady(&actions) }
         if capabilities.startTLS {
             output.append(text: "STARTTLS\r\n")
             phase = .startTLS
@@ -62,12 +62,12 @@ extension ClientSession {
             phase = .startTLS
             fail("doesn't offer STARTTLS, which this upstream's configuration requires", nil, &actions)
         } else {
-            logInOrOpen(&actions)
+            logInOrBecomeReady(&actions)
         }
     }
 
-    private mutating func logInOrOpen(_ actions: inout [Action]) {
-        guard !configuration.mechanisms.isEmpty else { return open(&actions) }
+    private mutating func logInOrBecomeReady(_ actions: inout [Action]) {
+        guard !configuration.mechanisms.isEmpty else { return becomeReady(&actions) }
         phase = .login
         logIn(login.begin(known: configuration.mechanisms, offered: capabilities.mechanisms), &actions)
     }
@@ -75,9 +75,9 @@ extension ClientSession {
     mutating func logIn(_ step: ClientLogin.Step, _ actions: inout [Action]) {
         switch step {
         case .write(let bytes): output += bytes
-        case .ask(let mechanism, let challenge):
+        case .needsResponse(let mechanism, let challenge):
             actions.append(.authenticate(mechanism: mechanism, challenge: challenge))
-        case .done: open(&actions)
+        case .done: becomeReady(&actions)
         case .failed(let text, let reply): fail(text, reply, &actions)
         }
     }
@@ -91,7 +91,7 @@ extension ClientSession {
         sendEHLO()
     }
 
-    private mutating func open(_ actions: inout [Action]) {
+    private mutating func becomeReady(_ actions: inout [Action]) {
         if let sender = configuration.sendersToCheck.dropFirst(senderReplies.count).first {
             let request = TransactionRequest(id: 0, reversePath: sender, recipients: [], size: nil)
             if request.refusal(capabilities) == nil {
@@ -107,7 +107,7 @@ extension ClientSession {
     private mutating func fail(_ text: String, _ reply: Reply?, _ actions: inout [Action]) {
         let isAboutAccess = phase == .login && reply == nil
         actions.append(
-            .failed(UpstreamFailure(stage: stage, reply: reply, text: text, isAboutAccess: isAboutAccess)))
+            .failed(UpstreamFailure(stage: stage, reply: reply, text: text, isLoginNegotiationFailure: isAboutAccess)))
         output.append(text: "QUIT\r\n")
         close(&actions)
     }

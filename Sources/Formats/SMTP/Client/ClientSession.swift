@@ -104,7 +104,7 @@ package struct ClientSession: ~Copyable, Sendable {
     package internal(set) var senderReplies: [Reply] = []
     package internal(set) var isEncrypted = false
     /// The number of transactions that have ended on this connection.
-    package private(set) var completed = 0
+    package private(set) var completedTransactionCount = 0
 
     var phase = Phase.greeting
     var parser = ReplyParser()
@@ -114,7 +114,7 @@ package struct ClientSession: ~Copyable, Sendable {
     private var current: ClientTransaction?
     private var next: ClientTransaction?
     private var needsReset = false
-    private var quitting = false
+    private var isQuitting = false
     /// The commands that are collected for one write at the end of the current event.
     var output: [UInt8] = []
     private var lastDeadline = Deadline.none
@@ -126,14 +126,14 @@ package struct ClientSession: ~Copyable, Sendable {
     }
 
     /// Emits the initial timeout. Call it before the first event.
-    package mutating func start(_ actions: inout [Action]) { endEvent(&actions) }
+    package mutating func start(_ actions: inout [Action]) { flushAndUpdateDeadline(&actions) }
 
     package var isClosed: Bool { phase == .closed }
     /// Whether another transaction may begin, either at once or queued after the current one.
-    package var mayBegin: Bool { phase == .open && !quitting && next == nil }
+    package var mayBegin: Bool { phase == .open && !isQuitting && next == nil }
     /// Whether the next transaction's commands are written before the current one's final reply arrives.
-    package var pipelines: Bool { capabilities.pipelining && configuration.pipelining }
-    package var sendsChunks: Bool { configuration.chunking && capabilities.chunking && pipelines }
+    package var usesPipelining: Bool { capabilities.pipelining && configuration.pipelining }
+    package var sendsChunks: Bool { configuration.chunking && capabilities.chunking && usesPipelining }
     package var endOfContent: [UInt8] { sendsChunks ? Self.lastChunk : Self.finalDot }
     private static let lastChunk = Array("BDAT 0 LAST\r\n".utf8)
     private static let finalDot = Array(".\r\n".utf8)
@@ -157,7 +157,7 @@ package struct ClientSession: ~Copyable, Sendable {
             while !rest.isEmpty, phase != .closed {
                 // Ignore plaintext after the reply to STARTTLS, because an attacker may have injected it (CVE-2011-0411).
                 if phase == .handshake { break }
-                let (consumed, reply) = try parser.next(rest, routine: current?.step.routineCode)
+                let (consumed, reply) = try parser.next(rest, routine: current?.step.expectedSuccessCode)
                 rest = UnsafeRawBufferPointer(rebasing: rest[consumed...])
                 guard let reply else { break }
                 handleReply(reply, &actions)
@@ -165,7 +165,7 @@ package struct ClientSession: ~Copyable, Sendable {
         } catch {
             end(.protocolError(error.description), &actions)
         }
-        endEvent(&actions)
+        flushAndUpdateDeadline(&actions)
     }
 
     package mutating func handle(_ event: Event, _ actions: inout [Action]) {
@@ -182,22 +182,22 @@ package struct ClientSession: ~Copyable, Sendable {
                     finishIfPermitted(&actions)
                 }
             }
-        case .permitFinalDot(let id): permit(id, .granted, &actions)
-        case .refuseFinalDot(let id): permit(id, .refused, &actions)
+        case .permitFinalDot(let id): setFinalDotPermission(id, .granted, &actions)
+        case .refuseFinalDot(let id): setFinalDotPermission(id, .refused, &actions)
         case .tlsStarted: tlsStarted()
         case .authenticate(let answer, let isComplete):
             if phase == .login { logIn(login.answer(answer, isComplete: isComplete), &actions) }
         case .timedOut: end(.timedOut, &actions)
         case .connectionEnded(let text): end(.connectionLost(text), &actions)
         case .quit:
-            quitting = true
+            isQuitting = true
             quitIfIdle(&actions)
         }
-        endEvent(&actions)
+        flushAndUpdateDeadline(&actions)
     }
 
     /// Ends the handling of an event: emits one write, and a `wait` if the deadline changed or a reply restarts it.
-    private mutating func endEvent(_ actions: inout [Action]) {
+    private mutating func flushAndUpdateDeadline(_ actions: inout [Action]) {
         flush(&actions)
         let deadline = self.deadline
         if phase != .closed, deadline != lastDeadline || (hasNewReply && deadline != .none) {
@@ -238,12 +238,12 @@ extension ClientSession {
     }
 
     /// Ends the session after a lost connection, a timeout or a protocol error.
-    private mutating func end(_ reason: NotSent, _ actions: inout [Action]) {
+    private mutating func end(_ reason: NotSentReason, _ actions: inout [Action]) {
         switch phase {
         case .closed: return
         case .open:
             current?.stop(reason)
-            conclude(usable: false, &actions)
+            finishTransaction(usable: false, &actions)
         default:
             output = []
             actions.append(.failed(UpstreamFailure(stage: stage, text: reason.description)))
@@ -256,10 +256,10 @@ extension ClientSession {
 extension ClientSession {
     private mutating func begin(_ request: TransactionRequest, _ actions: inout [Action]) {
         guard mayBegin else {
-            assert(phase == .closed || quitting, "begin without mayBegin")
+            assert(phase == .closed || isQuitting, "begin without mayBegin")
             var transaction = ClientTransaction(request)
             transaction.stop(.connectionLost("the session has ended"))
-            return actions.append(.finished(transaction.result(usable: false, stale: completed > 0)))
+            return actions.append(.finished(transaction.result(usable: false, stale: completedTransactionCount > 0)))
         }
         if let refusal = request.refusal(capabilities) {
             let results = request.recipients.map { _ in RecipientResult(.failed(refusal), at: .mail) }
@@ -279,8 +279,8 @@ extension ClientSession {
     }
 
     private mutating func openCurrent(_ actions: inout [Action]) {
-        guard current?.permission != .refused else { return drop(&actions) }
-        let (pipelined, isChunked) = (pipelines, sendsChunks)
+        guard current?.permission != .refused else { return dropConnection(&actions) }
+        let (pipelined, isChunked) = (usesPipelining, sendsChunks)
         current?.open(
             capabilities, reset: needsReset, pipelined: pipelined, isChunked: isChunked, into: &output)
         needsReset = false
@@ -288,7 +288,7 @@ extension ClientSession {
 
     /// Pipelines the next transaction after a final dot. The dot resets the upstream's state, so no RSET is needed.
     private mutating func openNext() {
-        guard pipelines, next?.permission != .refused else { return }
+        guard usesPipelining, next?.permission != .refused else { return }
         let isChunked = sendsChunks
         next?.open(capabilities, reset: false, pipelined: true, isChunked: isChunked, into: &output)
     }
@@ -298,21 +298,21 @@ extension ClientSession {
         case nil: close(&actions)  // Unsolicited: an idle timeout's 421, or a protocol error.
         case .proceed: break
         case .sendContent:
-            guard current?.permission != .refused, let id = current?.request.id else { return drop(&actions) }
+            guard current?.permission != .refused, let id = current?.request.id else { return dropConnection(&actions) }
             actions.append(.sendContent(id))
         case .sendEmptyDot:
             output.append(text: ".\r\n")
             openNext()
-        case .ended(let usable): conclude(usable: usable, &actions)
+        case .ended(let usable): finishTransaction(usable: usable, &actions)
         }
     }
 
-    private mutating func permit(
-        _ id: UInt64, _ permission: ClientTransaction.Permission, _ actions: inout [Action]
+    private mutating func setFinalDotPermission(
+        _ id: UInt64, _ permission: ClientTransaction.FinalDotPermission, _ actions: inout [Action]
     ) {
         if current?.request.id == id, current?.step != .finalDot {
             current?.permission = permission
-            if permission == .refused { drop(&actions) } else { finishIfPermitted(&actions) }
+            if permission == .refused { dropConnection(&actions) } else { finishIfPermitted(&actions) }
         } else if next?.request.id == id {
             next?.permission = permission
             // If none of its commands is written yet, only this transaction ends. Otherwise the connection is dropped
@@ -329,23 +329,23 @@ extension ClientSession {
         guard let id = current?.request.id, current?.step == .content, current?.contentSent == true,
             current?.permission == .granted
         else { return }
-        current?.finish()
+        current?.markFinalDotSent()
         flush(&actions)
         actions.append(.writeDot(id))
         openNext()
     }
 
-    private mutating func drop(_ actions: inout [Action]) {
+    private mutating func dropConnection(_ actions: inout [Action]) {
         current?.stop(.notPermitted)
-        conclude(usable: false, &actions)
+        finishTransaction(usable: false, &actions)
     }
 
     /// Reports the results of the current transaction, then starts the next one or closes.
-    private mutating func conclude(usable: Bool, _ actions: inout [Action]) {
+    private mutating func finishTransaction(usable: Bool, _ actions: inout [Action]) {
         if let done = current.take() {
-            let stale = completed > 0 && done.endedByPeer && !done.isMailAnswered
-            needsReset = done.leftOpen
-            completed += 1
+            let stale = completedTransactionCount > 0 && done.endedByPeer && !done.isMailAnswered
+            needsReset = done.needsReset
+            completedTransactionCount += 1
             actions.append(.finished(done.result(usable: usable, stale: stale)))
         }
         guard usable else {
@@ -361,13 +361,13 @@ extension ClientSession {
         if current?.step == .queued {
             openCurrent(&actions)
         } else if current?.permission == .refused {
-            drop(&actions)
+            dropConnection(&actions)
         }
         quitIfIdle(&actions)
     }
 
     mutating func quitIfIdle(_ actions: inout [Action]) {
-        guard quitting, phase != .closed, current == nil else { return }
+        guard isQuitting, phase != .closed, current == nil else { return }
         output.append(text: "QUIT\r\n")
         close(&actions)
     }

@@ -19,7 +19,7 @@ struct ClientTransaction: Sendable {
         case emptyDot
 
         /// The success code expected for MAIL, RCPT or DATA. The parser skips the text of a reply with this code.
-        var routineCode: Int? {
+        var expectedSuccessCode: Int? {
             switch self {
             case .mail, .recipient: 250
             case .data: 354
@@ -28,7 +28,7 @@ struct ClientTransaction: Sendable {
         }
     }
 
-    enum Permission: Hashable { case awaited, granted, refused }
+    enum FinalDotPermission: Hashable { case awaited, granted, refused }
 
     /// What the session has to do after a reply.
     enum Verdict {
@@ -39,21 +39,21 @@ struct ClientTransaction: Sendable {
 
     let request: TransactionRequest
     private(set) var step = Step.queued
-    var permission = Permission.awaited
+    var permission = FinalDotPermission.awaited
     var contentSent = false
     /// Chunks sent minus chunks answered. Negative while replies arrive before the caller reports `contentSent`.
     var unansweredChunks = 0
     /// The upstream's transaction is still open, so RSET must precede the next MAIL.
-    private(set) var leftOpen = false
+    private(set) var needsReset = false
     /// The upstream sent 421 or the connection was lost. Used to compute `staleConnection`.
     private(set) var endedByPeer = false
 
-    private var offers = Capabilities()
+    private var capabilities = Capabilities()
     private var pipelined = false
     private var isChunked = false
     /// Empty until the first recipient has an outcome.
     private var results: [RecipientResult] = []
-    private var accepted = 0
+    private var acceptedCount = 0
     private var mailRefused = false
 
     init(_ request: TransactionRequest) { self.request = request }
@@ -83,7 +83,7 @@ struct ClientTransaction: Sendable {
     mutating func open(
         _ offers: Capabilities, reset: Bool, pipelined: Bool, isChunked: Bool, into output: inout [UInt8]
     ) {
-        self.offers = offers
+        self.capabilities = offers
         self.pipelined = pipelined
         self.isChunked = isChunked
         step = reset ? .reset : .mail
@@ -98,7 +98,7 @@ struct ClientTransaction: Sendable {
     }
 
     /// Records that the final dot has been written.
-    mutating func finish() {
+    mutating func markFinalDotSent() {
         step = .finalDot
     }
 
@@ -110,11 +110,11 @@ struct ClientTransaction: Sendable {
             return .ended(usable: false)
         }
         switch step {
-        case .queued: return violation(reply)
+        case .queued: return stopOnUnexpectedReply(reply)
         case .reset:
-            guard reply.isSuccess else { return violation(reply) }
+            guard reply.isSuccess else { return stopOnUnexpectedReply(reply) }
             step = .mail
-            if !pipelined { output.append(mail: request, offers) }
+            if !pipelined { output.append(mail: request, capabilities) }
             return .proceed
         case .mail: return handleMailReply(reply, into: &output)
         case .recipient(let index): return handleRecipientReply(index, reply, into: &output)
@@ -122,8 +122,8 @@ struct ClientTransaction: Sendable {
         case .content where isChunked && reply.isSuccess: return handleChunkReply(reply)
         case .content:
             // An early reply: some servers reject a message before its end, and then disconnect.
-            guard reply.code >= 400 else { return violation(reply) }
-            decide(reply, at: .content)
+            guard reply.code >= 400 else { return stopOnUnexpectedReply(reply) }
+            applyReply(reply, at: .content)
             return .ended(usable: false)
         case .finalDot where unansweredChunks > 0: return handleChunkReply(reply)
         case .finalDot:
@@ -131,7 +131,7 @@ struct ClientTransaction: Sendable {
                 stop(.protocolError("'\(reply)' to the final dot"), reply)
                 return .ended(usable: false)
             }
-            decide(reply, at: .finalDot)
+            applyReply(reply, at: .finalDot)
             return .ended(usable: reply.code != 421)
         case .emptyDot: return .ended(usable: reply.code < 300 || reply.code >= 400)
         }
@@ -140,11 +140,11 @@ struct ClientTransaction: Sendable {
     private mutating func handleMailReply(_ reply: Reply, into output: inout [UInt8]) -> Verdict {
         if reply.isSuccess {
             step = .recipient(0)
-            if !pipelined { output.append(recipient: 0, of: request, offers) }
+            if !pipelined { output.append(recipient: 0, of: request, capabilities) }
             return .proceed
         }
-        guard reply.code >= 400 else { return violation(reply) }
-        decide(reply, at: .mail)
+        guard reply.code >= 400 else { return stopOnUnexpectedReply(reply) }
+        applyReply(reply, at: .mail)
         mailRefused = true
         guard pipelined else { return .ended(usable: true) }
         step = .recipient(0)
@@ -152,31 +152,31 @@ struct ClientTransaction: Sendable {
     }
 
     private mutating func handleRecipientReply(_ index: Int, _ reply: Reply, into output: inout [UInt8]) -> Verdict {
-        guard !(300..<400).contains(reply.code) else { return violation(reply) }
+        guard !(300..<400).contains(reply.code) else { return stopOnUnexpectedReply(reply) }
         if reply.isSuccess {
             // A server that accepts RCPT after rejecting MAIL is broken, so the message is not sent to it.
             guard !mailRefused else { return .ended(usable: false) }
-            accepted += 1
+            acceptedCount += 1
         } else if !mailRefused {
-            if results.isEmpty { settle(RecipientResult(.notSent(.undecided, nil), at: .mail)) }
-            results[index] = judge(recipient: reply)
+            if results.isEmpty { resolveUndecidedRecipients(RecipientResult(.notSent(.undecided, nil), at: .mail)) }
+            results[index] = classify(recipient: reply)
         }
         if index + 1 < request.recipients.count {
             step = .recipient(index + 1)
-            if !pipelined { output.append(recipient: index + 1, of: request, offers) }
+            if !pipelined { output.append(recipient: index + 1, of: request, capabilities) }
             return .proceed
         }
         if isChunked {
-            guard accepted > 0 else {
-                leftOpen = !mailRefused
+            guard acceptedCount > 0 else {
+                needsReset = !mailRefused
                 return .ended(usable: true)
             }
             step = .content
             return .sendContent
         }
         if !pipelined {
-            guard accepted > 0 else {
-                leftOpen = true
+            guard acceptedCount > 0 else {
+                needsReset = true
                 return .ended(usable: true)
             }
             output.append(text: "DATA\r\n")
@@ -188,13 +188,15 @@ struct ClientTransaction: Sendable {
     /// Handles the reply to a chunk. If one chunk is rejected, the whole message has failed (RFC 3030 §2).
     private mutating func handleChunkReply(_ reply: Reply) -> Verdict {
         unansweredChunks -= 1
-        guard !reply.isSuccess else { return contentSent && unansweredChunks < 0 ? violation(reply) : .proceed }
-        decide(reply, at: .content)
+        guard !reply.isSuccess else {
+            return contentSent && unansweredChunks < 0 ? stopOnUnexpectedReply(reply) : .proceed
+        }
+        applyReply(reply, at: .content)
         return .ended(usable: false)
     }
 
-    private func judge(recipient reply: Reply) -> RecipientResult {
-        if accepted > 0, reply.saysTooManyRecipients {
+    private func classify(recipient reply: Reply) -> RecipientResult {
+        if acceptedCount > 0, reply.saysTooManyRecipients {
             return RecipientResult(.notSent(.tooManyRecipients, reply), at: .rcpt)
         }
         return RecipientResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: .rcpt)
@@ -204,42 +206,42 @@ struct ClientTransaction: Sendable {
         switch reply.code {
         case 300..<400:
             guard !mailRefused else { return .ended(usable: false) }
-            guard accepted > 0 else {
+            guard acceptedCount > 0 else {
                 step = .emptyDot
                 return .sendEmptyDot
             }
             step = .content
             return .sendContent
         case 400...:
-            decide(reply, at: .data)
-            leftOpen = !mailRefused
+            applyReply(reply, at: .data)
+            needsReset = !mailRefused
             return .ended(usable: true)
-        default: return violation(reply)
+        default: return stopOnUnexpectedReply(reply)
         }
     }
 
     /// Applies the reply to every recipient that is still undecided.
-    private mutating func decide(_ reply: Reply, at stage: Stage) {
+    private mutating func applyReply(_ reply: Reply, at stage: Stage) {
         let outcome: RecipientResult.Outcome =
             reply.isSuccess ? .delivered(reply) : reply.isPermanent ? .failed(reply) : .deferred(reply)
-        settle(RecipientResult(outcome, at: stage))
+        resolveUndecidedRecipients(RecipientResult(outcome, at: stage))
     }
 
-    private mutating func violation(_ reply: Reply) -> Verdict {
+    private mutating func stopOnUnexpectedReply(_ reply: Reply) -> Verdict {
         stop(.protocolError("unexpected reply"), reply)
         return .ended(usable: false)
     }
 
     /// Aborts the transaction. Undecided recipients become 'not sent', or 'unanswered' if the final dot was written.
-    mutating func stop(_ reason: NotSent, _ reply: Reply? = nil) {
+    mutating func stop(_ reason: NotSentReason, _ reply: Reply? = nil) {
         if case .connectionLost = reason { endedByPeer = true }
         switch step {
-        case .finalDot: settle(RecipientResult(.unanswered(reason.description), at: .finalDot))
-        default: settle(RecipientResult(.notSent(reason, reply), at: stage))
+        case .finalDot: resolveUndecidedRecipients(RecipientResult(.unanswered(reason.description), at: .finalDot))
+        default: resolveUndecidedRecipients(RecipientResult(.notSent(reason, reply), at: stage))
         }
     }
 
-    private mutating func settle(_ result: RecipientResult) {
+    private mutating func resolveUndecidedRecipients(_ result: RecipientResult) {
         if results.isEmpty {
             results = request.recipients.map { _ in result }
             return

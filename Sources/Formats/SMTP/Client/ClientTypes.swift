@@ -140,7 +140,7 @@ package struct RecipientResult: Hashable, Sendable {
         case failed(Reply)
         /// The transaction ended before the final dot, so nothing was delivered. Includes the reply that ended it, if
         /// any.
-        case notSent(NotSent, Reply?)
+        case notSent(NotSentReason, Reply?)
         /// The final dot was sent and never answered: it may have been delivered.
         case unanswered(String)
     }
@@ -163,7 +163,7 @@ package struct RecipientResult: Hashable, Sendable {
     }
 }
 
-package enum NotSent: Hashable, Sendable, CustomStringConvertible {
+package enum NotSentReason: Hashable, Sendable, CustomStringConvertible {
     /// The upstream accepted at least one recipient but allows no more in this transaction. Start another at once.
     case tooManyRecipients
     /// 421: the upstream closes the connection.
@@ -208,10 +208,10 @@ package struct UpstreamFailure: Error, Hashable, Sendable, CustomStringConvertib
     /// A human-readable description, which also covers failures without a reply.
     package var text: String
     /// The login failed without a rejection from the upstream, for example for lack of a common mechanism.
-    package var isAboutAccess: Bool
+    package var isLoginNegotiationFailure: Bool
 
-    package init(stage: Stage, reply: Reply? = nil, text: String, isAboutAccess: Bool = false) {
-        self.isAboutAccess = isAboutAccess
+    package init(stage: Stage, reply: Reply? = nil, text: String, isLoginNegotiationFailure: Bool = false) {
+        self.isLoginNegotiationFailure = isLoginNegotiationFailure
         self.stage = stage
         self.reply = reply
         self.text = text

@@ -9,7 +9,7 @@ internal import Glibc
 /// error.
 package struct ReplyParser: Sendable {
     /// The line limit in bytes. RFC 5321 §4.5.3.1.5 allows 512, but replies that include a URL can exceed that.
-    package static let maximumLine = 4096
+    package static let maximumLineLength = 4096
     package static let maximumLines = 128
 
     package enum Malformed: Error, Hashable, Sendable, CustomStringConvertible {
@@ -21,7 +21,7 @@ package struct ReplyParser: Sendable {
 
         package var description: String {
             switch self {
-            case .lineTooLong: "a reply line longer than \(ReplyParser.maximumLine) bytes"
+            case .lineTooLong: "a reply line longer than \(ReplyParser.maximumLineLength) bytes"
             case .tooManyLines: "a reply of more than \(ReplyParser.maximumLines) lines"
             case .notAReply(let line): "not an SMTP reply: '\(String(decoding: line.map(printable), as: UTF8.self))'"
             case .codesDiffer(let first, let other): "a reply with two codes, \(first) and \(other)"
@@ -30,11 +30,11 @@ package struct ReplyParser: Sendable {
     }
 
     /// The beginning of a line whose end has not arrived.
-    private var partial: [UInt8] = []
+    private var partialLine: [UInt8] = []
     /// The code of the reply being parsed; 0 before its first line.
     private var code = 0
-    private var lines = 0
-    private var routine: Int?
+    private var lineCount = 0
+    private var codeWithIgnoredText: Int?
     private var enhanced: EnhancedCode?
     private var text: [UInt8] = []
 
@@ -47,23 +47,23 @@ package struct ReplyParser: Sendable {
     package mutating func next(_ bytes: UnsafeRawBufferPointer, routine: Int? = nil) throws(Malformed) -> (
         consumed: Int, reply: Reply?
     ) {
-        if lines == 0 { self.routine = routine }
+        if lineCount == 0 { self.codeWithIgnoredText = routine }
         var start = 0
         while let end = Self.lineEnd(in: bytes, from: start) {
             let isLast: Bool
-            if partial.isEmpty {
+            if partialLine.isEmpty {
                 isLast = try consume(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
             } else {
-                try keep(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
-                let line = partial
-                partial.removeAll(keepingCapacity: true)
+                try bufferPartialLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
+                let line = partialLine
+                partialLine.removeAll(keepingCapacity: true)
                 isLast = try line.withUnsafeBytes { bytes in Result { () throws(Malformed) in try consume(bytes) } }
                     .get()
             }
             start = end + 1
             if isLast { return (start, finish()) }
         }
-        try keep(UnsafeRawBufferPointer(rebasing: bytes[start...]))
+        try bufferPartialLine(UnsafeRawBufferPointer(rebasing: bytes[start...]))
         return (bytes.count, nil)
     }
 
@@ -72,25 +72,25 @@ package struct ReplyParser: Sendable {
         return memchr(base + start, 0x0a, bytes.count - start).map { UnsafeRawPointer($0) - base }
     }
 
-    private mutating func keep(_ piece: UnsafeRawBufferPointer) throws(Malformed) {
-        guard partial.count + piece.count <= Self.maximumLine else { throw .lineTooLong }
-        partial.append(contentsOf: piece)
+    private mutating func bufferPartialLine(_ piece: UnsafeRawBufferPointer) throws(Malformed) {
+        guard partialLine.count + piece.count <= Self.maximumLineLength else { throw .lineTooLong }
+        partialLine.append(contentsOf: piece)
     }
 
     /// Parses one line without its LF. Returns true if it is the reply's last line.
     private mutating func consume(_ bytes: UnsafeRawBufferPointer) throws(Malformed) -> Bool {
         var end = bytes.count
         if end > 0, bytes[end - 1] == 0x0d { end -= 1 }
-        guard end <= Self.maximumLine else { throw .lineTooLong }
-        guard lines < Self.maximumLines else { throw .tooManyLines }
+        guard end <= Self.maximumLineLength else { throw .lineTooLong }
+        guard lineCount < Self.maximumLines else { throw .tooManyLines }
         guard end >= 3, (0x32...0x35).contains(bytes[0]), isDigit(bytes[1]), isDigit(bytes[2]),
             end == 3 || bytes[3] == 0x20 || bytes[3] == 0x2d
         else { throw .notAReply(Array(bytes.prefix(min(end, 60)))) }
         let here = Int(bytes[0] - 0x30) * 100 + Int(bytes[1] - 0x30) * 10 + Int(bytes[2] - 0x30)
         guard code == 0 || code == here else { throw .codesDiffer(code, here) }
         code = here
-        if code != routine { addText(UnsafeRawBufferPointer(rebasing: bytes[min(4, end)..<end])) }
-        lines += 1
+        if code != codeWithIgnoredText { addText(UnsafeRawBufferPointer(rebasing: bytes[min(4, end)..<end])) }
+        lineCount += 1
         return end == 3 || bytes[3] == 0x20
     }
 
@@ -98,18 +98,18 @@ package struct ReplyParser: Sendable {
     private mutating func addText(_ line: UnsafeRawBufferPointer) {
         var words = line
         if let (found, length) = Self.enhancedCode(line), Int(found.class) == code / 100 {
-            if lines == 0 { enhanced = found }
+            if lineCount == 0 { enhanced = found }
             if found == enhanced { words = UnsafeRawBufferPointer(rebasing: line[min(length + 1, line.count)...]) }
         }
-        if lines > 0, text.count < Reply.maximumText { text.append(0x0a) }
+        if lineCount > 0, text.count < Reply.maximumText { text.append(0x0a) }
         let kept = words[..<min(words.count, Reply.maximumText - text.count)]
-        if lines == 0 { text = Array(copying: kept) } else { text += UnsafeRawBufferPointer(rebasing: kept) }
+        if lineCount == 0 { text = Array(copying: kept) } else { text += UnsafeRawBufferPointer(rebasing: kept) }
     }
 
     private mutating func finish() -> Reply {
         let reply = Reply(code, enhanced, text: text)
         code = 0
-        lines = 0
+        lineCount = 0
         enhanced = nil
         text = []
         return reply

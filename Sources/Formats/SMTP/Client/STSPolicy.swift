@@ -52,7 +52,7 @@ package struct STSPolicy: Hashable, Sendable {
     }
 
     /// Whether the policy permits this MX host (§4.1). A `*` matches exactly the first label.
-    package func names(_ host: String) -> Bool {
+    package func permitsHost(_ host: String) -> Bool {
         hosts.contains { pattern in
             guard pattern.hasPrefix("*.") else { return pattern == host }
             guard let dot = host.firstIndex(of: "."), dot > host.startIndex else { return false }

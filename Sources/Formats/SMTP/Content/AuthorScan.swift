@@ -3,10 +3,10 @@
 /// The scheduler uses the hash to share delivery capacity fairly between authors. Display names, comments, case and `+extensions`
 /// are ignored, because bulk senders vary them per recipient.
 struct AuthorScan {
-    private static let basis: UInt32 = 2_166_136_261
+    private static let fnvOffsetBasis: UInt32 = 2_166_136_261
 
     /// The FNV-1a hash of the address. Journals store it, so the hash function must not change.
-    private(set) var hash = AuthorScan.basis
+    private(set) var hash = AuthorScan.fnvOffsetBasis
     private var isComplete = false
     private var isQuoted = false
     private var isEscaped = false
@@ -24,7 +24,7 @@ struct AuthorScan {
             case UInt8(ascii: "("): commentDepth += 1
             case UInt8(ascii: ")") where commentDepth > 0: commentDepth -= 1
             case _ where commentDepth > 0 || isBlank(byte): break
-            case UInt8(ascii: "<"): (hash, isInExtension) = (AuthorScan.basis, false)
+            case UInt8(ascii: "<"): (hash, isInExtension) = (AuthorScan.fnvOffsetBasis, false)
             case UInt8(ascii: ">"): isComplete = true
             case UInt8(ascii: "+"): isInExtension = true
             case UInt8(ascii: "@"):
@@ -39,7 +39,7 @@ struct AuthorScan {
 }
 
 extension Address {
-    /// The `ContentSummary.author` of a message with this `From` address.
+    /// The `ContentSummary.authorHash` of a message with this `From` address.
     package var authorHash: UInt32 {
         var scan = AuthorScan()
         // The scan keeps no pointer to the bytes.

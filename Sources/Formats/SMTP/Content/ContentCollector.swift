@@ -15,19 +15,19 @@ package struct ContentCollector: ~Copyable, Sendable {
     /// The line limit in octets, including CRLF but not a stuffing dot (RFC 5321 §4.5.3.1.6).
     package static let maximumLine = 1000
     /// A message with this many `Received` fields is rejected as a mail loop (§6.3).
-    package static let maximumReceived = 100
+    package static let maximumReceivedFields = 100
     /// The header size limit in bytes, needed because the header is edited in memory.
     package static let maximumHeader = 4 << 20
 
     /// What happens to a message with a bare CR or LF, a NUL or an overlong line.
-    package enum Malformed: String, Hashable, Sendable, CaseIterable {
+    package enum MalformedMailPolicy: String, Hashable, Sendable, CaseIterable {
         /// The content is kept for `MessageRepair`, and must not be relayed as it is.
         case repair
         case reject
     }
 
-    private let malformed: Malformed
-    private var tolerated: Defects
+    private let malformed: MalformedMailPolicy
+    private var toleratedDefects: Defects
     private let maximumSize: UInt64
     private var header: HeaderScan
     private var fields = InternationalizedFieldScan()
@@ -39,7 +39,7 @@ package struct ContentCollector: ~Copyable, Sendable {
     private var beginsWithDot = false
     private var endsWithCR = false
     // The numbers of CRLFs and of CRs. They differ if the message has a bare CR.
-    private var lines: UInt64 = 0
+    private var lineCount: UInt64 = 0
     private var carriageReturns: UInt64 = 0
     private var stuffedDots: UInt64 = 0
     private var octets: UInt64 = 0
@@ -47,7 +47,7 @@ package struct ContentCollector: ~Copyable, Sendable {
     /// Converts a BINARYMIME message to text; nil for other messages.
     private var encoder: TransferEncoder?
     /// The octets that `encoder` added, which do not count towards the message's size.
-    private var added = 0
+    private var octetsAddedByEncoding = 0
     private let layout = AddressOnly()
 
     /// - Parameters:
@@ -55,13 +55,13 @@ package struct ContentCollector: ~Copyable, Sendable {
     ///   - body: A binary message, which arrives in chunks, is converted to text.
     package init(
         maximumSize: UInt64, headerFields: [[UInt8]] = [], body: Envelope.Body = .eightBit,
-        malformed: Malformed = .reject
+        malformed: MalformedMailPolicy = .reject
     ) {
         self.maximumSize = maximumSize
         self.malformed = malformed
-        tolerated = malformed == .repair ? .repairable : []
+        toleratedDefects = malformed == .repair ? .repairable : []
         if body == .binary { encoder = TransferEncoder(.text) }
-        header = HeaderScan(wanted: headerFields)
+        header = HeaderScan(wantedFieldNames: headerFields)
     }
 
     /// Whether the message is already certain to be rejected. If so, the rest of its content is discarded.
@@ -70,10 +70,10 @@ package struct ContentCollector: ~Copyable, Sendable {
     /// The reply that will reject the message; nil if there is no reason so far.
     package var refusal: Reply? { fatalDefects.reply(maximumSize: maximumSize) }
 
-    private var fatalDefects: Defects { defects.subtracting(tolerated) }
+    private var fatalDefects: Defects { defects.subtracting(toleratedDefects) }
 
     /// Accepts overlong header lines. Use it only for a message that is parsed and never relayed.
-    package mutating func tolerateLongHeaderLines() { tolerated.insert(.longHeaderLine) }
+    package mutating func tolerateLongHeaderLines() { toleratedDefects.insert(.longHeaderLine) }
 
     /// Available once `feed` has reported that the message is complete, or after `finish`.
     package var result: ContentSummary {
@@ -93,12 +93,12 @@ package struct ContentCollector: ~Copyable, Sendable {
         var position = 0
         while let end = nextLineEnd(in: bytes, from: position) {
             position = end
-            lines += 1
+            lineCount += 1
             if endLine(bytes, from: start, to: position) {
                 isComplete = true
                 break
             }
-            if !header.isOpen, fields.isInText { position = skipPlainLines(bytes, from: position) }
+            if !header.isInHeader, fields.isInText { position = skipPlainLines(bytes, from: position) }
             start = position
         }
         let consumed = isComplete ? position : bytes.count
@@ -123,14 +123,14 @@ package struct ContentCollector: ~Copyable, Sendable {
     /// Consumes bytes of a BDAT chunk (RFC 3030 §2), all of which are content. Chunk boundaries do not affect the
     /// result.
     package mutating func feed(chunk bytes: UnsafeRawBufferPointer, into content: inout [UInt8]) {
-        guard encoder != nil else { return stuff(bytes, into: &content) }
+        guard encoder != nil else { return dotStuffAndFeed(bytes, into: &content) }
         var text: [UInt8] = []
         encoder?.append(bytes, to: &text)
-        added += text.count - bytes.count
-        text.withUnsafeBytes { stuff($0, into: &content) }
+        octetsAddedByEncoding += text.count - bytes.count
+        text.withUnsafeBytes { dotStuffAndFeed($0, into: &content) }
     }
 
-    private mutating func stuff(_ bytes: UnsafeRawBufferPointer, into content: inout [UInt8]) {
+    private mutating func dotStuffAndFeed(_ bytes: UnsafeRawBufferPointer, into content: inout [UInt8]) {
         var stuffed: [UInt8] = []
         stuffed.reserveCapacity(bytes.count + bytes.count / 32 + 1)
         stuffer.append(bytes, to: &stuffed)
@@ -142,12 +142,12 @@ package struct ContentCollector: ~Copyable, Sendable {
     package mutating func finish(into content: inout [UInt8]) {
         var rest: [UInt8] = []
         encoder?.finish(&rest)
-        added += rest.count
-        rest.withUnsafeBytes { stuff($0, into: &content) }
+        octetsAddedByEncoding += rest.count
+        rest.withUnsafeBytes { dotStuffAndFeed($0, into: &content) }
         // Add no CRLF to a message that will be repaired: it may end in binary data, which the extra bytes would corrupt.
         if lineLength > 0, malformed == .reject || defects.isEmpty {
             let lineEnd: [UInt8] = [0x0d, 0x0a]
-            lineEnd.withUnsafeBytes { stuff($0, into: &content) }
+            lineEnd.withUnsafeBytes { dotStuffAndFeed($0, into: &content) }
         }
         isComplete = true
         recordDefects()
@@ -170,13 +170,13 @@ package struct ContentCollector: ~Copyable, Sendable {
             }
             stuffedDots += 1
         }
-        if header.isOpen {
+        if header.isInHeader {
             summary.headerSize += length
             header.endLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]), &summary)
         }
         fields.endLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
         if length > ContentCollector.maximumLine + (hasDot ? 1 : 0) {
-            defects.insert(header.isOpen ? .longHeaderLine : .longLine)
+            defects.insert(header.isInHeader ? .longHeaderLine : .longLine)
         }
         lineLength = 0
         beginsWithDot = false
@@ -190,19 +190,21 @@ package struct ContentCollector: ~Copyable, Sendable {
         if lineLength == 0 { beginsWithDot = bytes[start] == 0x2e }
         lineLength += bytes.count - start
         endsWithCR = bytes[bytes.count - 1] == 0x0d
-        if header.isOpen { header.beginLine(UnsafeRawBufferPointer(rebasing: bytes[start...])) }
+        if header.isInHeader { header.beginLine(UnsafeRawBufferPointer(rebasing: bytes[start...])) }
         fields.beginLine(UnsafeRawBufferPointer(rebasing: bytes[start...]))
     }
 
-    private var size: UInt64 { UInt64(Int64(octets - stuffedDots) - Int64(added)) }
+    private var size: UInt64 { UInt64(Int64(octets - stuffedDots) - Int64(octetsAddedByEncoding)) }
 
     /// Updates `defects` and, at the end of the message, completes the summary.
     private mutating func recordDefects() {
-        if carriageReturns != lines + (endsWithCR ? 1 : 0) { defects.insert(.bareLineEnding) }
+        if carriageReturns != lineCount + (endsWithCR ? 1 : 0) { defects.insert(.bareLineEnding) }
         // Up to 3 octets of an unfinished line may turn out to be the final dot or a stuffing dot.
         if size > maximumSize, isComplete || size - maximumSize > 3 { defects.insert(.tooBig) }
-        if lineLength > ContentCollector.maximumLine + 1 { defects.insert(header.isOpen ? .longHeaderLine : .longLine) }
-        if summary.receivedCount >= ContentCollector.maximumReceived { defects.insert(.loop) }
+        if lineLength > ContentCollector.maximumLine + 1 {
+            defects.insert(header.isInHeader ? .longHeaderLine : .longLine)
+        }
+        if summary.receivedCount >= ContentCollector.maximumReceivedFields { defects.insert(.loop) }
         // Check the header size only if there are no other defects: bare LFs make the whole message look like one header line.
         if summary.headerSize > ContentCollector.maximumHeader, defects.isEmpty { defects.insert(.hugeHeader) }
         guard isComplete else { return }
@@ -211,7 +213,7 @@ package struct ContentCollector: ~Copyable, Sendable {
             && (!defects.isEmpty || header.isMalformed || !summary.hasFrom || fields.hasFoundLegacyText)
         summary.size = size
         summary.refusal = refusal
-        summary.hasInternationalizedField = fields.hasFound
+        summary.hasInternationalizedField = fields.hasFoundNonASCIIField
     }
 
     /// The fast path: counts and skips ordinary body lines. Returns the start of the first line that needs the full checks.
@@ -227,7 +229,7 @@ package struct ContentCollector: ~Copyable, Sendable {
             start = end &+ 2
             count &+= 1
         }
-        lines += count
+        lineCount += count
         carriageReturns += count
         return start
     }

@@ -11,7 +11,7 @@ package struct ContentSummary: Hashable, Sendable {
     package var hasDate = false
     package var hasFrom = false
     /// A hash of the `From` address (`AuthorScan`); 0 without one.
-    package var author: UInt32 = 0
+    package var authorHash: UInt32 = 0
     package var hasMessageID = false
     /// An mbox separator (a `From ` line) precedes the header.
     package var hasMboxSeparator = false
@@ -34,7 +34,7 @@ package struct ContentSummary: Hashable, Sendable {
 
     static let maximumHeaderFields = 32
     /// Each of `headerFields` is truncated to this many bytes, including its name.
-    static let maximumHeaderField = 320
+    static let maximumHeaderFieldLength = 320
 
     package init() {}
 }

@@ -6,39 +6,39 @@ internal import Primitives
 /// copies a line only if the line spans two reads.
 struct HeaderScan {
     /// How many bytes are buffered of a line that spans two reads. The limit exceeds the longest valid line.
-    private static let maximumKept = 1024
+    private static let maximumPartialLineLength = 1024
 
     /// Whether the scan is still in the header, which ends at an empty line or at a line that is not a field.
-    private(set) var isOpen = true
+    private(set) var isInHeader = true
     private var hasField = false
     /// The last field was an empty `Message-ID:`, whose value is on the next line.
     private var awaitsMessageID = false
-    private var kept: [UInt8] = []
+    private var partialLine: [UInt8] = []
     /// The lower-case names of the fields whose values are collected.
-    private let wanted: [[UInt8]]
+    private let wantedFieldNames: [[UInt8]]
     /// The current field is being collected, so its continuation lines are too.
-    private var isKeeping = false
+    private var isCollectingField = false
     /// Set while the current field is an address field.
     private var addresses: MissingDomainScan?
     /// Set while the last field is the first `From`.
     private var author: AuthorScan?
     private var hasFault = false
 
-    init(wanted: [[UInt8]]) { self.wanted = wanted }
+    init(wantedFieldNames: [[UInt8]]) { self.wantedFieldNames = wantedFieldNames }
 
     /// Whether the header has a defect that SMTP permits, but that receivers reject or misread.
-    var isMalformed: Bool { hasFault || addresses?.isSuspect == true }
+    var isMalformed: Bool { hasFault || addresses?.mayLackDomain == true }
 
     mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
-        kept.append(contentsOf: bytes.prefix(max(0, HeaderScan.maximumKept - kept.count)))
+        partialLine.append(contentsOf: bytes.prefix(max(0, HeaderScan.maximumPartialLineLength - partialLine.count)))
     }
 
     /// Consumes a line with its CRLF, or the rest of a line whose start was passed to `beginLine`.
     mutating func endLine(_ bytes: UnsafeRawBufferPointer, _ summary: inout ContentSummary) {
-        guard !kept.isEmpty else { return consume(bytes, &summary) }
+        guard !partialLine.isEmpty else { return consume(bytes, &summary) }
         beginLine(bytes)
-        let whole = kept
-        kept = []
+        let whole = partialLine
+        partialLine = []
         whole.withUnsafeBytes { consume($0, &summary) }
     }
 
@@ -48,10 +48,10 @@ struct HeaderScan {
         if start < end, bytes[start] == 0x2e { (start, hasFault) = (1, true) }
         while end > start, bytes[end - 1] == 0x0d || bytes[end - 1] == 0x0a { end -= 1 }
         if start == end {
-            isOpen = false
+            isInHeader = false
         } else if isBlank(bytes[start]), hasField {
             addresses?.consume(bytes[start..<end])
-            if isKeeping { extendField(bytes[start..<end], &summary) }
+            if isCollectingField { extendField(bytes[start..<end], &summary) }
             if author != nil { recordAuthor(bytes[start..<end], &summary) }
             if awaitsMessageID { recordMessageID(bytes[start..<end], &summary) }
         } else if let colon = FieldName.end(in: bytes, from: start, to: end) {
@@ -65,7 +65,7 @@ struct HeaderScan {
         } else if !hasField, !summary.hasMboxSeparator, isMboxSeparator(bytes, from: start) {
             (summary.hasMboxSeparator, hasFault) = (true, true)
         } else {
-            (isOpen, hasFault) = (false, true)
+            (isInHeader, hasFault) = (false, true)
             summary.beginsWithHeader = hasField
         }
     }
@@ -73,7 +73,7 @@ struct HeaderScan {
     private mutating func recordField(
         _ bytes: UnsafeRawBufferPointer, name: Range<Int>, body: Range<Int>, _ summary: inout ContentSummary
     ) {
-        if !wanted.isEmpty { keepField(bytes, name: name, body: body, &summary) }
+        if !wantedFieldNames.isEmpty { collectFieldIfWanted(bytes, name: name, body: body, &summary) }
         switch name.count {
         case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasEnvelopeFields = true }
         case 4:
@@ -104,15 +104,15 @@ struct HeaderScan {
         }
     }
 
-    private mutating func keepField(
+    private mutating func collectFieldIfWanted(
         _ bytes: UnsafeRawBufferPointer, name: Range<Int>, body: Range<Int>, _ summary: inout ContentSummary
     ) {
-        let found = wanted.first { wanted in
+        let found = wantedFieldNames.first { wanted in
             guard wanted.count == name.count else { return false }
             return zip(wanted, bytes[name]).allSatisfy { $0 == lowercased($1) }
         }
-        isKeeping = found != nil && summary.headerFields.count < ContentSummary.maximumHeaderFields
-        guard isKeeping, let found else { return }
+        isCollectingField = found != nil && summary.headerFields.count < ContentSummary.maximumHeaderFields
+        guard isCollectingField, let found else { return }
         summary.headerFields.append(found + [0x3a])
         extendField(bytes[body], &summary)
     }
@@ -123,13 +123,13 @@ struct HeaderScan {
         let last = summary.headerFields.count - 1
         if summary.headerFields[last].last == 0x3a { text = text.drop { isBlank($0) } }
         while let end = text.last, isBlank(end) { text.removeLast() }
-        let room = ContentSummary.maximumHeaderField - summary.headerFields[last].count
+        let room = ContentSummary.maximumHeaderFieldLength - summary.headerFields[last].count
         summary.headerFields[last].append(contentsOf: text.prefix(max(0, room)))
     }
 
     private mutating func recordAuthor(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {
         author?.consume(text)
-        summary.author = author?.hash ?? 0
+        summary.authorHash = author?.hash ?? 0
     }
 
     private mutating func recordMessageID(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {

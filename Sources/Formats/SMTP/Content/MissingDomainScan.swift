@@ -1,12 +1,12 @@
 /// Finds address fields that may have an address without a domain. It runs on every message and therefore does not
 /// allocate; a false positive only costs a repair that changes nothing.
 struct MissingDomainScan {
-    private var hasFound = false
+    private var hasFoundMissingDomain = false
     /// The current mailbox must have a domain, because it is not empty or is the required first mailbox of `From`.
     private var needsDomain: Bool
     private var hasDomain = false
     /// The byte that ends the current quoted string or comment; 0 outside.
-    private var closing: UInt8 = 0
+    private var closingDelimiter: UInt8 = 0
     private var isEscaped = false
 
     /// Nil if the field with this name holds no addresses.
@@ -26,22 +26,22 @@ struct MissingDomainScan {
     }
 
     /// Whether the field may have an address without a domain. Read it only after the whole field was consumed.
-    var isSuspect: Bool { hasFound || (needsDomain && !hasDomain) }
+    var mayLackDomain: Bool { hasFoundMissingDomain || (needsDomain && !hasDomain) }
 
     mutating func consume(_ text: Slice<UnsafeRawBufferPointer>) {
         for byte in UnsafeRawBufferPointer(rebasing: text) {
-            if closing != 0 {
-                if byte == closing, !isEscaped { closing = 0 }
+            if closingDelimiter != 0 {
+                if byte == closingDelimiter, !isEscaped { closingDelimiter = 0 }
                 isEscaped = byte == 0x5c && !isEscaped
                 continue
             }
             switch Unicode.Scalar(byte) {
             case " ", "\t": break
-            case "\"": closing = byte
-            case "(": closing = 0x29
+            case "\"": closingDelimiter = byte
+            case "(": closingDelimiter = 0x29
             case "@": hasDomain = true
             case "<", ":": (needsDomain, hasDomain) = (false, false)
-            case ",", ";", ">": (hasFound, needsDomain, hasDomain) = (isSuspect, false, false)
+            case ",", ";", ">": (hasFoundMissingDomain, needsDomain, hasDomain) = (mayLackDomain, false, false)
             default: needsDomain = true
             }
         }

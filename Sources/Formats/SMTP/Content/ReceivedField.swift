@@ -78,7 +78,7 @@ package struct ReceivedField: Hashable, Sendable {
     /// Appends the fields that precede the content: `Received`, and `Date` and `Message-ID` if the content lacks them.
     /// No line begins with a dot, so they need no dot-stuffing.
     package func appendPrefix(for content: ContentSummary, hidesClient: Bool = false, to output: inout [UInt8]) {
-        output.append(atMost: size + messageIDDomain.count + 128) { output in
+        output.append(atMost: maximumSize + messageIDDomain.count + 128) { output in
             write(to: &output, hidesClient: hidesClient)
             if !content.hasDate {
                 output.append("Date: ")
@@ -97,10 +97,10 @@ package struct ReceivedField: Hashable, Sendable {
     }
 
     /// Appends the field alone, with its last CRLF.
-    package func append(to output: inout [UInt8]) { output.append(atMost: size) { write(to: &$0) } }
+    package func append(to output: inout [UInt8]) { output.append(atMost: maximumSize) { write(to: &$0) } }
 
     /// An upper bound on the field's size. The fixed words, line breaks and numbers take less than 256 bytes.
-    private var size: Int {
+    private var maximumSize: Int {
         hello.count + clientName.count + clientAddress.count + hostname.count + (recipient?.bytes.count ?? 0)
             + (tls.map { $0.version.count + $0.cipher.count } ?? 0) + 256
     }
@@ -161,12 +161,12 @@ package struct ReceivedField: Hashable, Sendable {
     /// Appends a name from a peer, replacing each character that is not valid in a domain or an IP address with `_`.
     private func appendName(_ name: [UInt8], to output: inout TextSink) {
         if name.isEmpty { return output.append("unknown") }
-        for byte in name { output.append(ReceivedField.isPlain(byte) ? byte : 0x5f) }
+        for byte in name { output.append(ReceivedField.isHostNameByte(byte) ? byte : 0x5f) }
     }
 
     /// A letter, a digit, or one of `-._:[]`.
     @inline(__always)
-    private static func isPlain(_ byte: UInt8) -> Bool {
+    private static func isHostNameByte(_ byte: UInt8) -> Bool {
         isLetter(byte) || isDigit(byte) || byte == 0x2d || byte == 0x2e || byte == 0x5f || byte == 0x3a || byte == 0x5b
             || byte == 0x5d
     }

@@ -18,7 +18,7 @@ package struct MessageDigest: Sendable {
         case signable(SignableMessage)
     }
 
-    private let available: DomainKeys
+    private let availableKeys: DomainKeys
     /// If set, only a message whose author is in this domain is signed.
     private var authorizedDomain: String?
     private var header = SignedHeader()
@@ -26,10 +26,10 @@ package struct MessageDigest: Sendable {
     private var keys: [DomainKey]?
     /// Nil unless the message is going to be signed.
     private var body: BodyHash?
-    private var ambiguity: String?
-    private var last: [UInt8] = []
+    private var unsignableReason: String?
+    private var lastPiece: [UInt8] = []
 
-    package init(_ keys: DomainKeys) { available = keys }
+    package init(_ keys: DomainKeys) { availableKeys = keys }
 
     package mutating func append(_ wire: [UInt8]) {
         var start = 0
@@ -43,34 +43,34 @@ package struct MessageDigest: Sendable {
     }
 
     /// Stores the last piece, usually the whole message, and leaves hashing it to `end`, which can run on another thread.
-    package mutating func appendLast(_ wire: [UInt8]) { last = wire }
+    package mutating func appendLast(_ wire: [UInt8]) { lastPiece = wire }
 
     /// Whether there is a key for the message that starts with this dot-stuffed header.
-    package func isWanted(for header: [UInt8]) -> Bool { !keys(for: Originators(ofStuffed: header)).isEmpty }
+    package func hasSigningKey(for header: [UInt8]) -> Bool { !keys(for: Originators(ofStuffed: header)).isEmpty }
 
     /// Signs only for the author domain that was authorized, even if the header is edited before it reaches `append`.
     package mutating func restrict(to originators: Originators) { authorizedDomain = originators.authorDomain ?? "" }
 
     private func keys(for originators: Originators) -> [DomainKey] {
         guard let domain = originators.authorDomain, domain == authorizedDomain ?? domain else { return [] }
-        return available.keys(for: domain)
+        return availableKeys.keys(for: domain)
     }
 
     private mutating func endHeader() {
         let originators = Originators(header)
         keys = keys(for: originators)
-        ambiguity = originators.ambiguity
-        if keys?.isEmpty == false, ambiguity == nil { body = BodyHash() }
+        unsignableReason = originators.ambiguity
+        if keys?.isEmpty == false, unsignableReason == nil { body = BodyHash() }
     }
 
     /// Completes the digest after the last piece, and decides whether the message can be signed.
     ///
     /// - Parameter prefix: The fields that are prepended to the content. The signature covers them too.
     package consuming func end(behind prefix: [UInt8]) -> Outcome {
-        if !last.isEmpty { append(last) }
+        if !lastPiece.isEmpty { append(lastPiece) }
         if keys == nil { endHeader() }
         guard let keys, !keys.isEmpty else { return .noKey }
-        if let ambiguity { return .unsignable(reason: ambiguity) }
+        if let unsignableReason { return .unsignable(reason: unsignableReason) }
         guard let body else { return .noKey }
         var front = SignedHeader()
         _ = prefix.withUnsafeBytes { front.consume($0) }

@@ -18,13 +18,13 @@ package struct Originators: Hashable, Sendable {
 
     init(_ header: SignedHeader) {
         func addresses(_ kind: Int) -> [Address] {
-            header.fields.filter { $0.kind == kind }.flatMap { MailboxList.entries(in: $0.field.value) }
+            header.fields.filter { $0.nameIndex == kind }.flatMap { MailboxList.entries(in: $0.field.value) }
                 .map { Address(parsed: $0.address) }.filter(\.hasDomain)
         }
-        authors = addresses(SignedFields.from)
-        senders = addresses(SignedFields.sender)
+        authors = addresses(SignedFields.fromIndex)
+        senders = addresses(SignedFields.senderIndex)
         // A second From field is ambiguous, because mail programs differ in which one they show.
-        let hasSecondFrom = header.fields.count { $0.kind == SignedFields.from } > 1
+        let hasSecondFrom = header.fields.count { $0.nameIndex == SignedFields.fromIndex } > 1
         ambiguity = header.isTooLong ? "its header is too long" : hasSecondFrom ? "it has several From fields" : nil
     }
 

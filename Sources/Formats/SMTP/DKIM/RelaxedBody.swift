@@ -7,15 +7,15 @@ internal import CByteScan
 struct RelaxedBody: Hashable, Sendable {
     /// The next byte begins a line, so a dot there is dot-stuffing and is dropped.
     private var beginsLine = true
-    private var endsWithReturn = false
-    private var hasBlank = false
-    private var lineEnds = 0
+    private var endsWithCR = false
+    private var hasPendingWhitespace = false
+    private var pendingLineEndCount = 0
     private var isEmpty = true
 
     /// Converts a piece and passes the output to `sink`, except what later input may change. `sink` may be called several times.
     mutating func append(_ wire: UnsafeRawBufferPointer, to sink: Sink) {
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 1) { room in
-            var output = Output(room: room)
+            var output = Output(buffer: room)
             var state = self
             var position = 0
             while position < wire.count {
@@ -32,7 +32,9 @@ struct RelaxedBody: Hashable, Sendable {
     }
 
     /// Whether the scan is in the middle of a line, with no white space or line ending held back.
-    private var isAfterText: Bool { !isEmpty && !beginsLine && !endsWithReturn && !hasBlank && lineEnds == 0 }
+    private var isAfterText: Bool {
+        !isEmpty && !beginsLine && !endsWithCR && !hasPendingWhitespace && pendingLineEndCount == 0
+    }
 
     /// The end of the run from `start` that is already canonical, as most of a body is. The run never ends in white space.
     private static func endOfUnchanged(_ wire: UnsafeRawBufferPointer, from start: Int) -> Int {
@@ -48,8 +50,8 @@ struct RelaxedBody: Hashable, Sendable {
     /// Ends the body, adding a line ending to the last line if it has none.
     mutating func finish(to sink: Sink) {
         withUnsafeTemporaryAllocation(byteCount: 16, alignment: 1) { room in
-            var output = Output(room: room)
-            if endsWithReturn { put(0x0d, &output, sink) }
+            var output = Output(buffer: room)
+            if endsWithCR { put(0x0d, &output, sink) }
             if !isEmpty { output.putLineEnd(sink) }
             output.flush(sink)
         }
@@ -59,11 +61,11 @@ struct RelaxedBody: Hashable, Sendable {
 
     @inline(__always)
     private mutating func consume(_ byte: UInt8, _ output: inout Output, _ sink: Sink) {
-        if endsWithReturn {
-            endsWithReturn = false
+        if endsWithCR {
+            endsWithCR = false
             if byte == 0x0a {
-                hasBlank = false
-                lineEnds += 1
+                hasPendingWhitespace = false
+                pendingLineEndCount += 1
                 beginsLine = true
                 return
             }
@@ -72,8 +74,8 @@ struct RelaxedBody: Hashable, Sendable {
         let beganLine = beginsLine
         beginsLine = false
         switch byte {
-        case 0x0d: endsWithReturn = true
-        case 0x20, 0x09: hasBlank = true
+        case 0x0d: endsWithCR = true
+        case 0x20, 0x09: hasPendingWhitespace = true
         case 0x2e where beganLine: break
         default: put(byte, &output, sink)
         }
@@ -81,38 +83,38 @@ struct RelaxedBody: Hashable, Sendable {
 
     @inline(__always)
     private mutating func put(_ byte: UInt8, _ output: inout Output, _ sink: Sink) {
-        if lineEnds > 0 { putLineEnds(&output, sink) }
-        if hasBlank {
+        if pendingLineEndCount > 0 { putLineEnds(&output, sink) }
+        if hasPendingWhitespace {
             output.put(0x20, sink)
-            hasBlank = false
+            hasPendingWhitespace = false
         }
         isEmpty = false
         output.put(byte, sink)
     }
 
     private mutating func putLineEnds(_ output: inout Output, _ sink: Sink) {
-        for _ in 0..<lineEnds { output.putLineEnd(sink) }
-        lineEnds = 0
+        for _ in 0..<pendingLineEndCount { output.putLineEnd(sink) }
+        pendingLineEndCount = 0
     }
 
     private struct Output {
-        let room: UnsafeMutableRawBufferPointer
+        let buffer: UnsafeMutableRawBufferPointer
         var count = 0
 
         @inline(__always)
         mutating func put(_ byte: UInt8, _ sink: Sink) {
-            if count == room.count { flush(sink) }
-            room[count] = byte
+            if count == buffer.count { flush(sink) }
+            buffer[count] = byte
             count += 1
         }
 
         /// Appends a run of bytes. A long run goes straight to `sink`, without being copied into the buffer.
         mutating func put(_ run: UnsafeRawBufferPointer, _ sink: Sink) {
-            guard run.count <= min(256, room.count - count) else {
+            guard run.count <= min(256, buffer.count - count) else {
                 flush(sink)
                 return sink(run)
             }
-            UnsafeMutableRawBufferPointer(rebasing: room[count...]).copyMemory(from: run)
+            UnsafeMutableRawBufferPointer(rebasing: buffer[count...]).copyMemory(from: run)
             count += run.count
         }
 
@@ -122,7 +124,7 @@ struct RelaxedBody: Hashable, Sendable {
         }
 
         mutating func flush(_ sink: Sink) {
-            if count > 0 { sink(UnsafeRawBufferPointer(rebasing: room[..<count])) }
+            if count > 0 { sink(UnsafeRawBufferPointer(rebasing: buffer[..<count])) }
             count = 0
         }
     }

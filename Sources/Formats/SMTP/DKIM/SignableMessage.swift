@@ -13,7 +13,7 @@ package struct SignableMessage: Sendable {
         output.reserveCapacity(1024 * keys.count)
         let bodyHash = body.finish()
         for key in keys {
-            let (names, input) = covered(by: key)
+            let (names, input) = fieldsSigned(by: key)
             guard let field = SignatureField(key, names: names, bodyHash: bodyHash, time: time).signed(over: input)
             else { continue }
             output += field
@@ -22,15 +22,15 @@ package struct SignableMessage: Sendable {
     }
 
     /// The names for `h=`, and the header text to sign. Repeated fields are signed from the bottom up (RFC 6376 §5.4.2).
-    private func covered(by key: DomainKey) -> (names: [StaticString], input: [UInt8]) {
+    private func fieldsSigned(by key: DomainKey) -> (names: [StaticString], input: [UInt8]) {
         var names: [StaticString] = []
         var input: [UInt8] = []
         for (kind, name) in SignedFields.all.enumerated() where !key.unsignedFields.contains(name.description) {
-            let present = fields.reversed().filter { $0.kind == kind }
-            guard !present.isEmpty || kind < SignedFields.always.count else { continue }
+            let present = fields.reversed().filter { $0.nameIndex == kind }
+            guard !present.isEmpty || kind < SignedFields.alwaysSigned.count else { continue }
             // Do not oversign Feedback-ID, because providers add their own. Amazon SES even replaces it, so leave it unsigned if
             // the key appears to be for SES, that is, if the key leaves Message-ID unsigned.
-            let isFeedbackID = kind == SignedFields.feedbackID
+            let isFeedbackID = kind == SignedFields.feedbackIDIndex
             if isFeedbackID, key.unsignedFields.contains("message-id") { continue }
             names += Array(repeating: name, count: present.count + (isFeedbackID ? 0 : 1))
             for found in present {

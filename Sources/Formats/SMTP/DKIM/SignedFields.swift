@@ -4,18 +4,18 @@
 /// signature. Otherwise some programs would show the added field instead of the signed one (§8.15).
 package enum SignedFields {
     /// Fields that are signed even if the message lacks them, so that they cannot be added later.
-    static let always: [StaticString] = ["from", "reply-to", "subject", "to", "cc"]
+    static let alwaysSigned: [StaticString] = ["from", "reply-to", "subject", "to", "cc"]
     /// Fields that are signed only if present, because forwarders and upstreams add them to mail that lacks them.
-    static let whenPresent: [StaticString] = [
+    static let signedWhenPresent: [StaticString] = [
         "sender", "date", "message-id", "mime-version", "content-type", "content-transfer-encoding", "in-reply-to",
         "references", "resent-date", "resent-from", "resent-sender", "resent-to", "resent-cc", "resent-message-id",
         "list-id", "list-help", "list-unsubscribe", "list-unsubscribe-post", "list-subscribe", "list-post",
         "list-owner", "list-archive", "autocrypt", "feedback-id",
     ]
-    static let all = always + whenPresent
-    static let from = 0
-    static let sender = always.count
-    static let feedbackID = all.count - 1
+    static let all = alwaysSigned + signedWhenPresent
+    static let fromIndex = 0
+    static let senderIndex = alwaysSigned.count
+    static let feedbackIDIndex = all.count - 1
 
     /// The names in `all` as strings, in lower case.
     package static let names = all.map(\.description)

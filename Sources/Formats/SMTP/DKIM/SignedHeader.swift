@@ -7,7 +7,7 @@ internal import Glibc
 struct SignedHeader: Sendable {
     struct Field: Sendable {
         /// The index of the field's name in `SignedFields.all`.
-        var kind: Int
+        var nameIndex: Int
         var field: RelaxedField
     }
 
@@ -16,7 +16,7 @@ struct SignedHeader: Sendable {
 
     private(set) var fields: [Field] = []
     private(set) var isTooLong = false
-    private var kept = 0
+    private var collectedByteCount = 0
     private var hasField = false
     /// The current field is signed, so its continuation lines are collected too.
     private var isCollecting = false
@@ -45,7 +45,7 @@ struct SignedHeader: Sendable {
                 case .text: return .body(from: start, line: [])
                 }
             } else {
-                keep(piece)
+                bufferPartialLine(piece)
                 let whole = line
                 line = []
                 switch whole.withUnsafeBytes({ consume(line: $0) }) {
@@ -56,11 +56,11 @@ struct SignedHeader: Sendable {
             }
             start = next
         }
-        keep(UnsafeRawBufferPointer(rebasing: wire[start...]))
+        bufferPartialLine(UnsafeRawBufferPointer(rebasing: wire[start...]))
         return .header
     }
 
-    private mutating func keep(_ piece: UnsafeRawBufferPointer) {
+    private mutating func bufferPartialLine(_ piece: UnsafeRawBufferPointer) {
         guard line.count + piece.count <= SignedHeader.limit else { return isTooLong = true }
         line.append(contentsOf: piece)
     }
@@ -83,18 +83,18 @@ struct SignedHeader: Sendable {
             return .field
         }
         hasField = true
-        let kind = kept > SignedHeader.limit ? nil : SignedFields.index(of: line[start..<found.name])
+        let kind = collectedByteCount > SignedHeader.limit ? nil : SignedFields.index(of: line[start..<found.name])
         isCollecting = kind != nil
         if let kind {
-            fields.append(Field(kind: kind, field: RelaxedField(SignedFields.all[kind])))
+            fields.append(Field(nameIndex: kind, field: RelaxedField(SignedFields.all[kind])))
             extend(with: line[found.colon + 1..<end])
         }
         return .field
     }
 
     private mutating func extend(with text: Slice<UnsafeRawBufferPointer>) {
-        kept += text.count + 32
-        guard kept <= SignedHeader.limit else { return isTooLong = true }
+        collectedByteCount += text.count + 32
+        guard collectedByteCount <= SignedHeader.limit else { return isTooLong = true }
         fields[fields.count - 1].field.append(text)
     }
 }

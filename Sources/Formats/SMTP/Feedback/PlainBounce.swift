@@ -8,7 +8,7 @@ package struct PlainBounce: Hashable, Sendable {
     /// The result for the bounce as a whole: its outcome and the first SMTP reply that it quotes. It has no address.
     package private(set) var summary = ReceivedReport.Recipient()
     /// The addresses that the bounce mentions, each with its own reply. They are not necessarily recipients of the message.
-    package private(set) var mentioned: [ReceivedReport.Recipient] = []
+    package private(set) var mentionedRecipients: [ReceivedReport.Recipient] = []
     /// The explanation without the returned message, truncated to `quoteLimit` bytes.
     package let quote: String
 
@@ -26,17 +26,17 @@ package struct PlainBounce: Hashable, Sendable {
         var positions: [[UInt8]: Int] = [:]
         func position(of address: [UInt8], adding: Bool) -> Int? {
             let key = address.map(lowercased)
-            if positions[key] == nil, adding, mentioned.count < ReceivedReport.maximumRecipients {
-                positions[key] = mentioned.count
-                mentioned.append(unexplained)
-                mentioned[mentioned.count - 1].final = address
+            if positions[key] == nil, adding, mentionedRecipients.count < ReceivedReport.maximumRecipients {
+                positions[key] = mentionedRecipients.count
+                mentionedRecipients.append(unexplained)
+                mentionedRecipients[mentionedRecipients.count - 1].final = address
             }
             return positions[key]
         }
         for address in failedRecipients.flatMap({ Self.addresses(in: Array($0.utf8)) }) {
             _ = position(of: address, adding: true)
         }
-        let isListed = !mentioned.isEmpty
+        let isListed = !mentionedRecipients.isEmpty
         let lines = text.linesWithoutSummary
         var current: Int?
         for index in lines.indices {
@@ -44,8 +44,8 @@ package struct PlainBounce: Hashable, Sendable {
             let addresses = Self.addresses(in: lines[index])
             if !addresses.isEmpty { current = addresses.compactMap { position(of: $0, adding: !isListed) }.first }
             guard readsReplies, let reply = Self.reply(in: lines[index...]) else { continue }
-            summary.adopt(reply)
-            if let current { mentioned[current].adopt(reply) }
+            summary.setReplyIfMissing(reply)
+            if let current { mentionedRecipients[current].setReplyIfMissing(reply) }
         }
     }
 
@@ -79,7 +79,7 @@ package struct PlainBounce: Hashable, Sendable {
 }
 
 extension ReceivedReport.Recipient {
-    fileprivate mutating func adopt(_ reply: QuotedReply) {
+    fileprivate mutating func setReplyIfMissing(_ reply: QuotedReply) {
         if code == nil { (code, status, text) = (reply.code, reply.enhanced, reply.text) }
     }
 }

@@ -42,7 +42,7 @@ package struct QuotedReply: Hashable, Sendable {
     package static func remoteID(ofAccepting reply: ArraySlice<UInt8>) -> [UInt8]? {
         // Fast path for the most common reply, that of Postfix and SendGrid.
         let rest = reply.prefix(512).dropFirst(14)
-        if reply.starts(with: "Ok: queued as ".utf8), rest.allSatisfy({ $0 > 0x20 }) { return name(rest) }
+        if reply.starts(with: "Ok: queued as ".utf8), rest.allSatisfy({ $0 > 0x20 }) { return trimmedID(rest) }
         let words = reply.prefix(512).split { $0 == 0x20 || $0 == 0x0a || $0 == 0x09 }
         func has(_ index: Int, prefix text: StaticString) -> Bool {
             guard words.indices.contains(index), words[index].count >= text.utf8CodeUnitCount else { return false }
@@ -55,22 +55,24 @@ package struct QuotedReply: Hashable, Sendable {
             has(index, prefix: text) && words[index].count == text.utf8CodeUnitCount
         }
         for index in words.indices.dropFirst(2) where has(index - 2, "queued") && has(index - 1, "as") {
-            return name(words[index])
+            return trimmedID(words[index])
         }
         for index in words.indices {
-            if has(index, prefix: "id=") { return name(words[index].dropFirst(3)) }
-            if has(index, prefix: "[internalid=") { return name(words[index].dropFirst(12)) }
+            if has(index, prefix: "id=") { return trimmedID(words[index].dropFirst(3)) }
+            if has(index, prefix: "[internalid=") { return trimmedID(words[index].dropFirst(12)) }
         }
         if has(0, "ok") || has(0, "ok:") {
-            if words.count == 2 || has(2, prefix: "[hostname=") { return name(words[1]) }
-            if words.count > 3, has(words.count - 1, "gsmtp") { return name(words[words.count - 3]) }
+            if words.count == 2 || has(2, prefix: "[hostname=") { return trimmedID(words[1]) }
+            if words.count > 3, has(words.count - 1, "gsmtp") { return trimmedID(words[words.count - 3]) }
         }
-        if words.count == 1, words[0].split(separator: 0x2d).map(\.count) == [8, 4, 4, 4, 12] { return name(words[0]) }
-        return has(1, "message") && has(2, "accepted") && has(3, "for") ? name(words[0]) : nil
+        if words.count == 1, words[0].split(separator: 0x2d).map(\.count) == [8, 4, 4, 4, 12] {
+            return trimmedID(words[0])
+        }
+        return has(1, "message") && has(2, "accepted") && has(3, "for") ? trimmedID(words[0]) : nil
     }
 
     /// The id in this word, without brackets and punctuation.
-    private static func name(_ word: ArraySlice<UInt8>) -> [UInt8]? {
+    private static func trimmedID(_ word: ArraySlice<UInt8>) -> [UInt8]? {
         let bare = word.drop { $0 == 0x3c }
         return bare.lastIndex { !">].,;".utf8.contains($0) }.map { Array(bare[...$0]) }
     }

@@ -114,7 +114,7 @@ package struct ReceivedReport: Hashable, Sendable {
             {
                 recipients.append(ReceivedReport.recipient(group))
             } else if let host = group.value("reporting-mta") {
-                reportingHost = String(ReceivedReport.untyped(host).prefix(255))
+                reportingHost = String(ReceivedReport.withoutTypePrefix(host).prefix(255))
                 originalEnvelopeID = group.value("original-envelope-id") ?? ""
             }
         }
@@ -125,7 +125,7 @@ package struct ReceivedReport: Hashable, Sendable {
         recipient.original = address(fields.value("original-recipient") ?? "")
         recipient.final = address(fields.value("final-recipient") ?? "")
         recipient.status = fields.value("status").flatMap { EnhancedCode(leading: $0.utf8) }
-        recipient.remoteHost = host(untyped(fields.value("remote-mta") ?? ""))
+        recipient.remoteHost = host(withoutTypePrefix(fields.value("remote-mta") ?? ""))
         switch fields.value("action")?.split(separator: " ").first?.lowercased() {
         case "failed": recipient.kind = .bounced
         case "delayed": recipient.kind = .deferred
@@ -143,7 +143,7 @@ package struct ReceivedReport: Hashable, Sendable {
     /// Reads a Diagnostic-Code such as `smtp; 550 5.1.1 <x@example.com>: user unknown`. Other types are kept as text.
     private static func read(_ diagnostic: String, into recipient: inout Recipient) {
         let isSMTP = diagnostic.lowercased().hasPrefix("smtp")
-        let words = Array(untyped(diagnostic).utf8.characterSafePrefix(1024))
+        let words = Array(withoutTypePrefix(diagnostic).utf8.characterSafePrefix(1024))
         recipient.text = words
         guard isSMTP, let spoken = QuotedReply(words) else { return }
         recipient.code = spoken.code
@@ -159,7 +159,7 @@ package struct ReceivedReport: Hashable, Sendable {
         kind = ReceivedReport.isComplaint(feedbackType: feedbackType) ? .complaint : .informational
         originalSender = ReceivedReport.mailbox(fields.value("original-mail-from") ?? "")
         originalEnvelopeID = fields.value("original-envelope-id") ?? ""
-        reportingHost = ReceivedReport.host(ReceivedReport.untyped(fields.value("reporting-mta") ?? ""))
+        reportingHost = ReceivedReport.host(ReceivedReport.withoutTypePrefix(fields.value("reporting-mta") ?? ""))
         for named in fields.values("original-rcpt-to").prefix(ReceivedReport.maximumRecipients) {
             var recipient = Recipient()
             recipient.original = ReceivedReport.mailbox(named)
@@ -180,7 +180,7 @@ package struct ReceivedReport: Hashable, Sendable {
 
     /// Parses `rfc822; x@example.com`, or `utf-8; gr\x{FC}n@example.com` (RFC 6533 §3).
     private static func address(_ value: String) -> [UInt8] {
-        let text = untyped(value)
+        let text = withoutTypePrefix(value)
         guard value.lowercased().hasPrefix("utf-8"), let characters = UniText.decode(Array(text.utf8)) else {
             return mailbox(text)
         }
@@ -188,7 +188,7 @@ package struct ReceivedReport: Hashable, Sendable {
     }
 
     /// The value without its type prefix, such as `rfc822;`, `dns;` or `smtp;`.
-    private static func untyped(_ value: String) -> Substring {
+    private static func withoutTypePrefix(_ value: String) -> Substring {
         guard let semicolon = value.unicodeScalars.firstIndex(of: ";") else { return value[...] }
         return Substring(value.unicodeScalars[semicolon...].dropFirst().drop { $0 == " " || $0 == "\t" })
     }

@@ -26,10 +26,10 @@ package enum ReportedCause: String, Hashable, Sendable {
     /// Nothing follows from the type.
     case unspecified
 
-    package var isRemembered: Bool { [.earlierBounce, .earlierComplaint, .earlierUnsubscribe].contains(self) }
+    package var isProviderSuppression: Bool { [.earlierBounce, .earlierComplaint, .earlierUnsubscribe].contains(self) }
 
     /// Whether the event's text is a receiver's reply, and may change what follows. A provider's own prose has no codes.
-    package func readsReply(hasCodes: Bool) -> Bool {
+    package func dependsOnReplyText(hasCodes: Bool) -> Bool {
         hasCodes && [.reply, .soft, .address, .block, .expiry].contains(self)
     }
 

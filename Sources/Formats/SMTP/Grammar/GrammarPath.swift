@@ -45,7 +45,7 @@ struct PathScanner {
         /// Without brackets and source route.
         var range: Range<Int>
         /// The position of the `@`, or the address's end if it has no domain (allowed for `postmaster`, and with `isLenient`).
-        var at: Int
+        var atSignIndex: Int
         var isInternationalized: Bool
     }
 
@@ -118,7 +118,7 @@ struct PathScanner {
         }
         let isInternationalized = !UnsafeRawBufferPointer(rebasing: line[range]).isASCII
         if isInternationalized, !isCleanUTF8(line[range]) { throw .notUTF8 }
-        return .mailbox(Mailbox(range: range, at: at, isInternationalized: isInternationalized))
+        return .mailbox(Mailbox(range: range, atSignIndex: at, isInternationalized: isInternationalized))
     }
 
     private var peek: UInt8? { position < line.count ? line[position] : nil }

@@ -76,19 +76,19 @@ package enum MailboxList {
                 if byte == 0x40 { hasAtSign = true }
                 if byte == 0x22 { closingQuote = byte }
                 if byte == 0x5b, text.last == 0x40 { closingQuote = 0x5d }
-                keep(byte, at: index)
+                appendToAddress(byte, at: index)
             }
         }
 
         private mutating func consumeEnclosed(_ byte: UInt8, at index: Int) {
-            if commentDepth == 0 { keep(byte, at: index) }
+            if commentDepth == 0 { appendToAddress(byte, at: index) }
             if isEscaped || byte == 0x5c { return isEscaped.toggle() }
             if byte == closingQuote { closingQuote = nil }
             if commentDepth > 0, byte == 0x28 { commentDepth += 1 }
             if commentDepth > 0, byte == 0x29 { commentDepth -= 1 }
         }
 
-        private mutating func keep(_ byte: UInt8, at index: Int) {
+        private mutating func appendToAddress(_ byte: UInt8, at index: Int) {
             range = (text.isEmpty ? index : range.lowerBound)..<index + 1
             if isAfterSpace, let last = text.last, last != 0x40, byte != 0x40 { text.append(0x20) }
             isAfterSpace = false

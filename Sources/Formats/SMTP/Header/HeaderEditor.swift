@@ -4,7 +4,7 @@ internal import Primitives
 package struct HeaderEditor: Sendable {
     /// Buffering stops at this many bytes, and the rest of a longer header passes unchanged.
     static let limit = 1 << 20
-    private static let signature = Array("dkim-signature".utf8)
+    private static let signatureFieldName = Array("dkim-signature".utf8)
 
     private let defaults: [(name: [UInt8], field: [UInt8])]
     private let keepsOneSignature: Bool
@@ -26,7 +26,7 @@ package struct HeaderEditor: Sendable {
     }
 
     /// The maximum number of bytes that editing adds to a message.
-    package var growth: Int { defaults.reduce(0) { $0 + $1.field.count } }
+    package var maximumAddedBytes: Int { defaults.reduce(0) { $0 + $1.field.count } }
 
     /// Consumes a piece of the message, and returns the output for it. The output is empty until the header is complete.
     package mutating func append(_ wire: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
@@ -35,18 +35,19 @@ package struct HeaderEditor: Sendable {
         var reader = HeaderReader(buffer, in: buffer.indices, lineEndings: .crlf)
         var lastField = 0
         while let field = reader.next() { lastField = field.range.lowerBound }
-        if reader.bodyStart != nil { return edited(upTo: reader.position) }
+        if reader.bodyStart != nil { return editAndFlush(upTo: reader.position) }
         // The last field may continue in the next piece.
-        return buffer.count < Self.limit ? [] : edited(upTo: lastField)
+        return buffer.count < Self.limit ? [] : editAndFlush(upTo: lastField)
     }
 
     /// Returns the output that is still buffered. For a message without a body, that is the whole message.
-    package mutating func finish() -> ArraySlice<UInt8> { edited(upTo: buffer?.count ?? 0) }
+    package mutating func finish() -> ArraySlice<UInt8> { editAndFlush(upTo: buffer?.count ?? 0) }
 
-    private mutating func edited(upTo end: Int) -> ArraySlice<UInt8> {
+    private mutating func editAndFlush(upTo end: Int) -> ArraySlice<UInt8> {
         guard let content = buffer.take() else { return [] }
         var header = Array(content[..<end])
-        let signatures = keepsOneSignature ? HeaderSection.places(of: Self.signature, inStuffed: header) : []
+        let signatures =
+            keepsOneSignature ? HeaderSection.fieldRanges(of: Self.signatureFieldName, inStuffed: header) : []
         if signatures.count > 1 {
             let author = Originators(ofStuffed: header).authorDomain ?? ""
             let ranks = signatures.map { rank(TagList(field: header[$0]), author: author) }
@@ -55,7 +56,7 @@ package struct HeaderEditor: Sendable {
             let kept = zip(signatures, ranks).max { $0.1 < $1.1 }?.0
             header.removeSubranges(RangeSet(signatures.filter { $0 != kept }))
         }
-        let missing = defaults.filter { HeaderSection.places(of: $0.name, inStuffed: header).isEmpty }
+        let missing = defaults.filter { HeaderSection.fieldRanges(of: $0.name, inStuffed: header).isEmpty }
         var output = missing.flatMap(\.field)
         output += header
         output += content[end...]

@@ -4,7 +4,7 @@ internal import Primitives
 package struct HeaderSection: Hashable, Sendable {
     /// The header's complete lines, each with its CRLF, without dot-stuffing and without the empty line after them.
     package let bytes: [UInt8]
-    package let isCut: Bool
+    package let isTruncated: Bool
 
     /// Reads at most `limit` bytes of `content`, up to the empty line or the first line that is not a field.
     package init(ofStuffed content: some Collection<UInt8>, limit: Int) {
@@ -14,8 +14,8 @@ package struct HeaderSection: Hashable, Sendable {
         var end = 0
         while let field = reader.next(), field.isValid { end = field.range.upperBound }
         let hasEnded = end < wholeLines
-        isCut = !hasEnded && content.count > limit
-        bytes = hasEnded || isCut ? Array(text[..<end]) : text
+        isTruncated = !hasEnded && content.count > limit
+        bytes = hasEnded || isTruncated ? Array(text[..<end]) : text
     }
 
     /// The unfolded, trimmed values of all fields with this lower-case name.
@@ -38,14 +38,14 @@ package struct HeaderSection: Hashable, Sendable {
     }
 
     /// The ranges of the fields with this lower-case name, including their line endings.
-    package static func places(of name: [UInt8], inStuffed content: [UInt8]) -> [Range<Int>] {
+    package static func fieldRanges(of name: [UInt8], inStuffed content: [UInt8]) -> [Range<Int>] {
         fields(named: name, in: content).map(\.range)
     }
 
     /// Removes the fields with these lower-case names, and an mbox separator before the header.
     package static func remove(_ names: [[UInt8]], fromStuffed content: inout [UInt8]) {
         for name in names {
-            content.removeSubranges(RangeSet(places(of: name, inStuffed: content)))
+            content.removeSubranges(RangeSet(fieldRanges(of: name, inStuffed: content)))
         }
         guard content.withUnsafeBytes({ isMboxSeparator($0) }) else { return }
         let end = HeaderReader(content, in: content.indices, lineEndings: .crlf).endOfLine(from: 0)

@@ -3,12 +3,12 @@ internal import Primitives
 /// Decodes the encoded words in a header field's text (RFC 2047).
 package enum DecodedText {
     /// A subject is truncated to this many bytes.
-    private static let limit = 255
+    private static let maximumSubjectLength = 255
 
     /// The decoded subject of the message that begins with these bytes; empty if it has none.
     package static func subject(of message: [UInt8]) -> String {
         let field = HeaderFields(message, in: 0..<message.count).value("subject") ?? ""
-        return String(decoding: decoded(field).utf8.characterSafePrefix(limit), as: UTF8.self)
+        return String(decoding: decoded(field).utf8.characterSafePrefix(maximumSubjectLength), as: UTF8.self)
     }
 
     package static func decoded(_ text: String) -> String {
@@ -22,7 +22,9 @@ package enum DecodedText {
         var isAfterWord = false
         while let start = rest.indices.dropLast().first(where: { rest[$0] == 0x3d && rest[$0 + 1] == 0x3f }) {
             let parts = rest[(start + 2)...].split(separator: 0x3f, maxSplits: 3, omittingEmptySubsequences: false)
-            guard parts.count == 4, parts[3].first == 0x3d, let word = word(parts[0], parts[1], Array(parts[2])) else {
+            guard parts.count == 4, parts[3].first == 0x3d,
+                let word = decodeEncodedWord(parts[0], parts[1], Array(parts[2]))
+            else {
                 result += rest[..<(start + 2)]
                 rest = rest[(start + 2)...]
                 isAfterWord = false
@@ -36,11 +38,13 @@ package enum DecodedText {
         return result + rest
     }
 
-    private static func word(_ charset: ArraySlice<UInt8>, _ encoding: ArraySlice<UInt8>, _ text: [UInt8]) -> [UInt8]? {
+    private static func decodeEncodedWord(_ charset: ArraySlice<UInt8>, _ encoding: ArraySlice<UInt8>, _ text: [UInt8])
+        -> [UInt8]?
+    {
         let bytes: [UInt8]? =
             switch encoding.map(lowercased) {
             case [UInt8(ascii: "b")]: text.isEmpty ? [] : Base64.decode(text)
-            case [UInt8(ascii: "q")]: quoted(text)
+            case [UInt8(ascii: "q")]: decodeQEncoding(text)
             default: nil
             }
         // A language may follow the charset (RFC 2231 §5).
@@ -50,7 +54,7 @@ package enum DecodedText {
     }
 
     /// Decodes the Q encoding (§4.2).
-    private static func quoted(_ text: [UInt8]) -> [UInt8]? {
+    private static func decodeQEncoding(_ text: [UInt8]) -> [UInt8]? {
         var bytes: [UInt8] = []
         var index = 0
         while index < text.count {

@@ -30,12 +30,12 @@ package struct EditableMessage {
     private static let lineEnd: [UInt8] = [0x0d, 0x0a]
     /// An edited body is buffered up to this many bytes. A larger one is edited twice: first to find its longest line, which
     /// determines the transfer encoding in its header, and then to write it.
-    private static let maximumKept = 512 << 10
+    private static let maximumBufferedBodySize = 512 << 10
 
     /// The editable bodies. Excludes attachments, attached messages, and text in a charset that is not a superset of ASCII.
     package let bodies: [Body]
     /// Whether the message is signed or encrypted (DKIM, S/MIME, OpenPGP), so that any change would damage it.
-    package let isProtected: Bool
+    package let isSignedOrEncrypted: Bool
     private let message: RawMessage
     private let header: HeaderFields
 
@@ -53,9 +53,9 @@ package struct EditableMessage {
                 && !["utf-16", "utf-32", "utf-7", "ucs"].contains(where: { body.charset.hasPrefix($0) })
                 && (end.elementsEqual(Self.lineEnd) || end.elementsEqual(Self.lineEnd + Self.lineEnd))
         }
-        isProtected =
+        isSignedOrEncrypted =
             parts.header.value("dkim-signature") != nil
-            || !parts.containers.isDisjoint(with: ["multipart/signed", "multipart/encrypted"])
+            || !parts.multipartTypes.isDisjoint(with: ["multipart/signed", "multipart/encrypted"])
             || all.contains { $0.part.type.hasSuffix("pkcs7-mime") || $0.part.type == "text/plain" && $0.hasOpenPGP }
     }
 
@@ -87,7 +87,7 @@ package struct EditableMessage {
             var (kept, line, longest) = ([UInt8]?.some([]), 0, 0)
             let isChanged = edit(body) { piece in
                 kept? += piece
-                if kept?.count ?? 0 > Self.maximumKept { kept = nil }
+                if kept?.count ?? 0 > Self.maximumBufferedBodySize { kept = nil }
                 var start = 0
                 while let end = piece.firstIndex(of: 0x0a, from: start) {
                     (longest, line, start) = (max(longest, line + end - start), 0, end + 1)

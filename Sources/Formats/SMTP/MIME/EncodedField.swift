@@ -20,9 +20,9 @@ package struct EncodedField {
     /// This many octets of text fit into an encoded word of 75 characters, with either charset label.
     private static let wordLength = 39
     /// Longer words must be encoded. The limit leaves room on the line for the field's name.
-    private static let longestPlainWord = 900
+    private static let maximumPlainWordLength = 900
     /// The length limit for an encoded parameter's name. Each section repeats the name, so a long one would inflate the field.
-    private static let longestParameterName = 64
+    private static let maximumParameterNameLength = 64
 
     package private(set) var bytes: [UInt8]
     private var field: [UInt8]
@@ -49,7 +49,7 @@ package struct EncodedField {
             convertAddresses(from: colon + 1, scope)
         } else if scope == .longWords {
             let words = field[(colon + 1)...].split(whereSeparator: isSpace)
-            longWords = RangeSet(words.filter { $0.count > Self.longestPlainWord }.map(\.indices))
+            longWords = RangeSet(words.filter { $0.count > Self.maximumPlainWordLength }.map(\.indices))
         }
         bytes = Array(field[...colon])
         if hasAddresses {
@@ -60,7 +60,7 @@ package struct EncodedField {
             writeText(colon + 1..<field.count)
         }
         // Refold address fields: converting domains to A-labels may have made a line too long.
-        bytes = hasAddresses ? FoldedField.shortened(bytes + ending) : bytes + ending
+        bytes = hasAddresses ? FoldedField.foldingLongLines(bytes + ending) : bytes + ending
     }
 
     /// Whether the field with this lower-case name may have encoded words.
@@ -184,7 +184,7 @@ package struct EncodedField {
             let equals = field[range].firstIndex(of: 0x3d)
         else { return copy(range) }
         let name = field[range.lowerBound + 1..<equals].filter { !isSpace($0) }
-        guard name.count <= Self.longestParameterName else { return copy(range) }
+        guard name.count <= Self.maximumParameterNameLength else { return copy(range) }
         // A boundary must stay identical to the delimiter lines in the body.
         if name.elementsEqual("boundary".utf8, by: { lowercased($0) == $1 }) { return copy(range) }
         if name.contains(0x2a), field[range].allSatisfy({ $0 < 0x80 }) { return copy(range) }
@@ -225,7 +225,7 @@ package struct EncodedField {
     }
 
     private mutating func write(word: [UInt8]) {
-        makeRoom(for: word.count)
+        foldIfNeeded(for: word.count)
         bytes += word
         isAfterWord = true
     }
@@ -237,7 +237,7 @@ package struct EncodedField {
             bytes += field[range.lowerBound..<start]
             guard start < range.upperBound else { return }
             isAfterWord = false
-            makeRoom(for: field[start...].prefix(Self.lineLength).prefix { $0 != 0x0d }.count)
+            foldIfNeeded(for: field[start...].prefix(Self.lineLength).prefix { $0 != 0x0d }.count)
         }
         bytes += field[start..<range.upperBound]
         if let end = field[start..<range.upperBound].lastIndex(of: 0x0a) {
@@ -246,7 +246,7 @@ package struct EncodedField {
     }
 
     /// Folds the line before its trailing white space if `count` more bytes would not fit (RFC 5322 §2.2.3).
-    private mutating func makeRoom(for count: Int) {
+    private mutating func foldIfNeeded(for count: Int) {
         guard count > 0, bytes.count + count - lineStart > Self.lineLength else { return }
         let end = bytes.lastIndex { !isBlank($0) }.map { $0 + 1 } ?? 0
         guard end > lineStart else { return }

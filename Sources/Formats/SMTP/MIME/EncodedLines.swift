@@ -3,29 +3,29 @@ internal import Primitives
 /// Encodes base64 (RFC 2045 §6.8) in lines of 76 characters. A trailing CRLF in the input is withheld, because it
 /// belongs to the MIME delimiter if one follows.
 struct Base64Lines: Hashable, Sendable {
-    static let length = 76
+    static let lineLength = 76
     private static let alphabet: StaticString = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
     private var bits: UInt32 = 0
     private var count = 0
     private var column = 0
-    private var waitsCR = false
-    private var waitsLF = false
+    private var hasPendingCR = false
+    private var hasPendingLF = false
 
     mutating func append(_ bytes: UnsafeRawBufferPointer, to output: inout [UInt8]) {
         var bytes = bytes[...]
-        if waitsCR, !waitsLF, bytes.first == 0x0a {
-            waitsLF = true
+        if hasPendingCR, !hasPendingLF, bytes.first == 0x0a {
+            hasPendingLF = true
             bytes.removeFirst()
         }
         guard let last = bytes.last else { return }
         appendLineEnd(&output)
         if last == 0x0a, bytes.dropLast().last == 0x0d {
-            waitsCR = true
-            waitsLF = true
+            hasPendingCR = true
+            hasPendingLF = true
             bytes.removeLast(2)
         } else if last == 0x0d {
-            waitsCR = true
+            hasPendingCR = true
             bytes.removeLast()
         }
         for byte in bytes { encode(byte, &output) }
@@ -33,10 +33,10 @@ struct Base64Lines: Hashable, Sendable {
 
     /// Encodes the withheld line ending, which has turned out to be content.
     mutating func appendLineEnd(_ output: inout [UInt8]) {
-        if waitsCR { encode(0x0d, &output) }
-        if waitsLF { encode(0x0a, &output) }
-        waitsCR = false
-        waitsLF = false
+        if hasPendingCR { encode(0x0d, &output) }
+        if hasPendingLF { encode(0x0a, &output) }
+        hasPendingCR = false
+        hasPendingLF = false
     }
 
     mutating func finish(_ output: inout [UInt8]) {
@@ -60,7 +60,7 @@ struct Base64Lines: Hashable, Sendable {
         }
         (bits, count) = (0, 0)
         column += 4
-        if column == Self.length {
+        if column == Self.lineLength {
             output += [0x0d, 0x0a]
             column = 0
         }
@@ -69,26 +69,26 @@ struct Base64Lines: Hashable, Sendable {
 
 /// Encodes text as quoted-printable (RFC 2045 §6.7), keeping its line endings. The output is not dot-stuffed.
 package struct QuotedPrintableLines: Hashable, Sendable {
-    private static let maximumLine = 76
+    private static let maximumLineLength = 76
     /// SMTP's limit, without the line ending.
-    private static let longestLine = ContentCollector.maximumLine - 2
+    private static let maximumSMTPLineLength = ContentCollector.maximumLine - 2
 
     /// The input is already quoted-printable, so only bytes that are illegal in that encoding are escaped.
     private let isEncoded: Bool
-    private let mayBeLong: Bool
+    private let mayHaveLongLines: Bool
     private var column = 0
     /// A withheld space or tab, which must be escaped if the line ends after it.
-    private var blank: UInt8?
-    private var hasReturn = false
+    private var pendingWhitespace: UInt8?
+    private var hasPendingCR = false
     /// How many hexadecimal digits of an input escape (`=XX`) are still to come.
-    private var digits = 0
+    private var remainingEscapeDigits = 0
     /// A byte of the current line has been escaped.
-    private var isChanged = false
+    private var lineHasNewEscape = false
 
     /// - Parameter mayBeLong: Input that is already encoded may have lines that exceed SMTP's limit.
-    package init(isEncoded: Bool = false, mayBeLong: Bool = false) {
+    package init(isEncoded: Bool = false, mayHaveLongLines: Bool = false) {
         self.isEncoded = isEncoded
-        self.mayBeLong = mayBeLong
+        self.mayHaveLongLines = mayHaveLongLines
     }
 
     package mutating func append(_ bytes: UnsafeRawBufferPointer, to output: inout [UInt8]) {
@@ -96,7 +96,7 @@ package struct QuotedPrintableLines: Hashable, Sendable {
         while index < bytes.count {
             let end = literalEnd(in: bytes, from: index)
             if end > index {
-                putBlank(&output)
+                flushPendingWhitespace(&output)
                 output.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[index..<end]))
                 column += end - index
                 index = end
@@ -109,8 +109,8 @@ package struct QuotedPrintableLines: Hashable, Sendable {
 
     /// The end of the run from `start` that needs no escapes and fits on the current line.
     private func literalEnd(in bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
-        guard !isEncoded, !hasReturn, column > 0 else { return start }
-        let limit = min(bytes.count, start + Self.maximumLine - 1 - column - (blank == nil ? 0 : 1))
+        guard !isEncoded, !hasPendingCR, column > 0 else { return start }
+        let limit = min(bytes.count, start + Self.maximumLineLength - 1 - column - (pendingWhitespace == nil ? 0 : 1))
         var end = start
         while end < limit, bytes[end] >= 0x20, bytes[end] < 0x7f, bytes[end] != 0x3d { end += 1 }
         while end > start, bytes[end - 1] == 0x20 { end -= 1 }
@@ -118,25 +118,25 @@ package struct QuotedPrintableLines: Hashable, Sendable {
     }
 
     package mutating func finish(_ output: inout [UInt8]) {
-        if let blank { escape(blank, &output) }
-        if hasReturn { escape(0x0d, &output) }
-        self = QuotedPrintableLines(isEncoded: isEncoded, mayBeLong: mayBeLong)
+        if let pendingWhitespace { escape(pendingWhitespace, &output) }
+        if hasPendingCR { escape(0x0d, &output) }
+        self = QuotedPrintableLines(isEncoded: isEncoded, mayHaveLongLines: mayHaveLongLines)
     }
 
     private mutating func consume(_ byte: UInt8, _ output: inout [UInt8]) {
-        if hasReturn {
-            hasReturn = false
+        if hasPendingCR {
+            hasPendingCR = false
             if byte == 0x0a { return endLine(&output) }
-            putBlank(&output)
+            flushPendingWhitespace(&output)
             escape(0x0d, &output)
         }
         if byte == 0x0d {
-            hasReturn = true
+            hasPendingCR = true
             return
         }
-        putBlank(&output)
+        flushPendingWhitespace(&output)
         if isBlank(byte) {
-            blank = byte
+            pendingWhitespace = byte
         } else if byte > 0x20, byte < 0x7f, isEncoded || (byte != 0x3d && (byte != 0x2e || column > 0)) {
             put(byte, &output)
         } else {
@@ -145,32 +145,36 @@ package struct QuotedPrintableLines: Hashable, Sendable {
     }
 
     private mutating func endLine(_ output: inout [UInt8]) {
-        if let blank {
-            if isEncoded { output.append(blank) } else { escape(blank, &output) }
+        if let pendingWhitespace {
+            if isEncoded { output.append(pendingWhitespace) } else { escape(pendingWhitespace, &output) }
         }
-        blank = nil
+        pendingWhitespace = nil
         output.append(text: "\r\n")
-        (column, digits, isChanged) = (0, 0, false)
+        (column, remainingEscapeDigits, lineHasNewEscape) = (0, 0, false)
     }
 
-    private mutating func putBlank(_ output: inout [UInt8]) {
-        guard let found = blank.take() else { return }
+    private mutating func flushPendingWhitespace(_ output: inout [UInt8]) {
+        guard let found = pendingWhitespace.take() else { return }
         put(found, &output)
     }
 
     private mutating func put(_ byte: UInt8, _ output: inout [UInt8]) {
         let isWithinLine = column > 0
-        if digits > 0, byte != 0x3d { digits -= 1 } else { makeRoom(for: isEncoded && byte == 0x3d ? 3 : 1, &output) }
+        if remainingEscapeDigits > 0, byte != 0x3d {
+            remainingEscapeDigits -= 1
+        } else {
+            breakLineIfNeeded(for: isEncoded && byte == 0x3d ? 3 : 1, &output)
+        }
         // After a soft line break, a hyphen could start a multipart delimiter.
         if isWithinLine, column == 0, byte == 0x2d { return escape(byte, &output) }
-        if isEncoded, byte == 0x3d { digits = 2 }
+        if isEncoded, byte == 0x3d { remainingEscapeDigits = 2 }
         output.append(byte)
         column += 1
     }
 
     private mutating func escape(_ byte: UInt8, _ output: inout [UInt8]) {
-        (digits, isChanged) = (0, true)
-        makeRoom(for: 3, &output)
+        (remainingEscapeDigits, lineHasNewEscape) = (0, true)
+        breakLineIfNeeded(for: 3, &output)
         output.append(0x3d)
         output.append(hexadecimalDigit(byte >> 4))
         output.append(hexadecimalDigit(byte & 15))
@@ -178,8 +182,10 @@ package struct QuotedPrintableLines: Hashable, Sendable {
     }
 
     /// Inserts a soft line break if `count` more characters and the break's own `=` would not fit.
-    private mutating func makeRoom(for count: Int, _ output: inout [UInt8]) {
-        let limit = !isEncoded || isChanged ? Self.maximumLine : mayBeLong ? Self.longestLine : .max
+    private mutating func breakLineIfNeeded(for count: Int, _ output: inout [UInt8]) {
+        let limit =
+            !isEncoded || lineHasNewEscape
+            ? Self.maximumLineLength : mayHaveLongLines ? Self.maximumSMTPLineLength : .max
         guard column + count >= limit else { return }
         output.append(text: "=\r\n")
         column = 0

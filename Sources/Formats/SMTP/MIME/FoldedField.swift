@@ -26,7 +26,7 @@ package enum FoldedField {
     }
 
     /// Folds the lines that are longer than SMTP allows: before white space, or failing that by inserting a space.
-    static func shortened(_ field: [UInt8]) -> [UInt8] {
+    static func foldingLongLines(_ field: [UInt8]) -> [UInt8] {
         var result: [UInt8] = []
         for line in RawLine.all(RawMessage(field), in: field.indices) {
             var rest = field[line.text]
@@ -39,7 +39,7 @@ package enum FoldedField {
                 indent = rest.first.map(isBlank) == true ? [] : [0x20]
             }
             if rest.count == line.text.count || !rest.allSatisfy(isBlank) {
-                result += indent + rest + field[line.text.upperBound..<line.next]
+                result += indent + rest + field[line.text.upperBound..<line.nextLineStart]
             }
         }
         return result

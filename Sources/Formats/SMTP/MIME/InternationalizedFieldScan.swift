@@ -8,64 +8,64 @@ internal import Primitives
 /// it therefore examines only the start of each line.
 struct InternationalizedFieldScan: Sendable {
     /// How many bytes are buffered of a line that spans two reads. The limit exceeds the longest valid line.
-    private static let maximumKept = 1024
+    private static let maximumPartialLineLength = 1024
 
     private enum Section { case header, part, text }
 
-    private(set) var hasFound = false
+    private(set) var hasFoundNonASCIIField = false
     /// A non-ASCII field was found that is not valid UTF-8.
     private(set) var hasFoundLegacyText = false
     private var section = Section.header
     /// The current part is an attached message, so that message's header follows the part's header.
-    private var holdsMessage = false
+    private var isAttachedMessage = false
     /// The current field is one that is checked, so its continuation lines are too.
-    private var isField = false
-    private var kept: [UInt8] = []
+    private var isCheckingField = false
+    private var partialLine: [UInt8] = []
 
     /// Whether the scan is in body text, where only a line that starts with a hyphen (a possible delimiter) matters.
     var isInText: Bool { section == .text }
 
     mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
-        kept.append(contentsOf: bytes.prefix(max(0, Self.maximumKept - kept.count)))
+        partialLine.append(contentsOf: bytes.prefix(max(0, Self.maximumPartialLineLength - partialLine.count)))
     }
 
     /// Consumes a line with its CRLF, or the rest of a line whose start was passed to `beginLine`.
     mutating func endLine(_ bytes: UnsafeRawBufferPointer) {
-        guard !kept.isEmpty else { return consume(bytes) }
+        guard !partialLine.isEmpty else { return consume(bytes) }
         beginLine(bytes)
-        kept.withUnsafeBytes { consume($0) }
-        kept.removeAll(keepingCapacity: true)
+        partialLine.withUnsafeBytes { consume($0) }
+        partialLine.removeAll(keepingCapacity: true)
     }
 
     private mutating func consume(_ line: UnsafeRawBufferPointer) {
         if line.count > 2, line[0] == 0x2d, line[1] == 0x2d {
             section = .part
-            holdsMessage = false
-            isField = false
+            isAttachedMessage = false
+            isCheckingField = false
         } else if section != .text {
-            takeField(line)
+            consumeHeaderLine(line)
         }
     }
 
-    private mutating func takeField(_ line: UnsafeRawBufferPointer) {
+    private mutating func consumeHeaderLine(_ line: UnsafeRawBufferPointer) {
         if line.count <= 2 {
-            section = holdsMessage ? .header : .text
-            holdsMessage = false
-            isField = false
+            section = isAttachedMessage ? .header : .text
+            isAttachedMessage = false
+            isCheckingField = false
         } else if !isBlank(line[0]) {
             guard let found = FieldName.end(in: line, from: 0, to: line.count) else {
                 // An mbox separator may precede a header.
                 if !isMboxSeparator(line) { section = .text }
                 return
             }
-            isField = section == .header || hasWord("CONTENT-", in: line, at: 0)
+            isCheckingField = section == .header || hasWord("CONTENT-", in: line, at: 0)
             if found.name == 12, hasWord("CONTENT-TYPE", in: line, at: 0) {
                 let value = line[(found.colon + 1)...].drop { isBlank($0) }
-                holdsMessage = hasWord("MESSAGE/", in: line, at: value.startIndex)
+                isAttachedMessage = hasWord("MESSAGE/", in: line, at: value.startIndex)
             }
         }
-        guard isField, !line.isASCII else { return }
-        hasFound = true
+        guard isCheckingField, !line.isASCII else { return }
+        hasFoundNonASCIIField = true
         if !isCleanUTF8(line[...]) { hasFoundLegacyText = true }
     }
 }

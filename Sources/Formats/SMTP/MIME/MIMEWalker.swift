@@ -38,7 +38,7 @@ struct MIMEWalker<Context> {
         for line in RawLine.all(message, in: position..<message.count) {
             guard delimiter(line) == nil else { return }
             visit(line)
-            position = line.next
+            position = line.nextLineStart
         }
     }
 
@@ -47,7 +47,7 @@ struct MIMEWalker<Context> {
     mutating func readDelimiter() -> (line: RawLine, part: Context?)? {
         let line = RawLine(message, at: position)
         guard let (level, isLast) = delimiter(line) else { return nil }
-        position = line.next
+        position = line.nextLineStart
         multiparts.removeSubrange((isLast ? level : level + 1)...)
         return (line, isLast ? nil : multiparts[level].context)
     }

@@ -19,7 +19,7 @@ struct MessageParts {
     let header: HeaderFields
     let type: ContentType
     /// The types of the multipart entities.
-    private(set) var containers: Set<String> = []
+    private(set) var multipartTypes: Set<String> = []
     private let message: RawMessage
     private let isDecoded: Bool
 
@@ -45,7 +45,7 @@ struct MessageParts {
     /// Reads an entity's header. The result's `end` is relative to the start of the entity.
     private static func header(of entity: Range<Int>, in message: RawMessage) -> HeaderFields {
         let range = entity.prefix(2 * ContentCollector.maximumHeader)
-        let end = RawLine.all(message, in: range).first { $0.text.isEmpty }?.next ?? range.upperBound
+        let end = RawLine.all(message, in: range).first { $0.text.isEmpty }?.nextLineStart ?? range.upperBound
         let bytes = Array(message[range.prefix(end - range.lowerBound)])
         return HeaderFields(bytes, in: bytes.indices)
     }
@@ -63,7 +63,7 @@ struct MessageParts {
                     header: entity.prefix(header.end), body: body))
             return
         }
-        containers.insert(type.type)
+        multipartTypes.insert(type.type)
         guard walker.depth < Self.maximumDepth, let boundary = type.parameter("boundary"), !boundary.isEmpty else {
             return
         }
@@ -79,7 +79,7 @@ struct MessageParts {
             guard let delimiter = walker.readDelimiter() else { return nil }
             guard delimiter.part != nil else { continue }
             walker.readLines()
-            var part = delimiter.line.next..<walker.position
+            var part = delimiter.line.nextLineStart..<walker.position
             guard part.upperBound < message.count else { return part }
             if message[part.suffix(1)] == [0x0a] { part = part.dropLast() }
             if message[part.suffix(1)] == [0x0d] { part = part.dropLast() }

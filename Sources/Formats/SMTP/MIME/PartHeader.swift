@@ -7,19 +7,19 @@ struct PartHeader: Sendable {
     private static let maximumField = 64 << 10
 
     /// Only this many bytes of a header are converted to ASCII, which bounds the work for abnormally large headers.
-    private static let maximumEncoded = 1 << 20
+    private static let maximumEncodedBytes = 1 << 20
 
     private let isPart: Bool
     private let purpose: TransferEncoder.Purpose
     private var field: [UInt8] = []
     private var encodedCount = 0
     private var hasField = false
-    private var hasVersion = false
+    private var hasMIMEVersion = false
     private var typeField: [UInt8] = []
     /// The fields that a new encoding replaces: `Content-Transfer-Encoding`, and a multipart type without a boundary.
-    private var replaceable: [UInt8] = []
+    private var replaceableFields: [UInt8] = []
     private var laterFields: [UInt8] = []
-    private var isChanged = false
+    private var isEncodingChanged = false
     /// A field of this header or an earlier one is not ASCII after encoding.
     private(set) var hasInternationalizedField = false
 
@@ -27,7 +27,7 @@ struct PartHeader: Sendable {
     private(set) var type = ContentType(nil)
     /// The transfer encoding, in lower case. Setting it replaces the header's original field.
     var encoding = "7bit" {
-        didSet { isChanged = true }
+        didSet { isEncodingChanged = true }
     }
 
     /// - Parameter isPart: False for the header of a message, which needs a `MIME-Version` (RFC 2045 §4).
@@ -66,24 +66,24 @@ struct PartHeader: Sendable {
     mutating func append(_ bytes: UnsafeRawBufferPointer, to output: inout [UInt8]) {
         field.append(contentsOf: bytes)
         guard field.count > Self.maximumField else { return }
-        pass(field, &output)
+        writeOrBuffer(field, &output)
         field = []
     }
 
     /// Sets `type` and `encoding`. Call it after the header's last line.
     mutating func read(isInDigest: Bool, _ output: inout [UInt8]) {
         endField(&output)
-        let fields = HeaderFields(typeField + replaceable, in: 0..<typeField.count + replaceable.count)
+        let fields = HeaderFields(typeField + replaceableFields, in: 0..<typeField.count + replaceableFields.count)
         let usual = isPart && isInDigest ? "message/rfc822" : nil
         type = ContentType(typeField.isEmpty ? usual : fields.value("content-type"))
         let name = fields.value("content-transfer-encoding")?.prefix { $0 != " " && $0 != ";" && $0 != "(" }
         encoding = name.map { $0.lowercased() } ?? "7bit"
-        isChanged = false
+        isEncodingChanged = false
     }
 
     /// Adds any missing `MIME-Version` and `Content-Type` for a body that is about to be encoded (RFC 1428 §3).
-    mutating func describe(_ text: [UInt8]) {
-        if !isPart, !hasVersion { laterFields.append(text: "MIME-Version: 1.0\r\n") }
+    mutating func addMissingMIMEFields(_ text: [UInt8]) {
+        if !isPart, !hasMIMEVersion { laterFields.append(text: "MIME-Version: 1.0\r\n") }
         guard typeField.isEmpty else { return }
         let isUTF8 = text.withUnsafeBytes { isCleanUTF8($0[...]) }
         laterFields += Array("Content-Type: text/plain; charset=\(isUTF8 ? "utf-8" : "unknown-8bit")\r\n".utf8)
@@ -92,10 +92,10 @@ struct PartHeader: Sendable {
     /// Writes the buffered rest of the header, without the empty line.
     mutating func end(_ output: inout [UInt8]) {
         endField(&output)
-        if !isChanged { output += replaceable }
+        if !isEncodingChanged { output += replaceableFields }
         output += laterFields
-        if isChanged { output += Array("Content-Transfer-Encoding: \(encoding)\r\n".utf8) }
-        replaceable = []
+        if isEncodingChanged { output += Array("Content-Transfer-Encoding: \(encoding)\r\n".utf8) }
+        replaceableFields = []
         laterFields = []
     }
 
@@ -105,17 +105,17 @@ struct PartHeader: Sendable {
             let count = FieldName.end(in: bytes, from: 0, to: bytes.count)?.name ?? 0
             return String(decoding: bytes[..<count], as: UTF8.self).lowercased()
         }
-        if purpose != .text, encodedCount < Self.maximumEncoded {
+        if purpose != .text, encodedCount < Self.maximumEncodedBytes {
             encodedCount += field.count
             field = EncodedField(name, field, encoding: purpose == .sevenBit ? .textAndAddresses : .text).bytes
         }
         switch name {
-        case "content-transfer-encoding" where replaceable.count < Self.maximumField: replaceable += field
-        case "content-type" where isBoundaryMissing: replaceable += field
+        case "content-transfer-encoding" where replaceableFields.count < Self.maximumField: replaceableFields += field
+        case "content-type" where isBoundaryMissing: replaceableFields += field
         default:
             if name == "content-type" { typeField = field }
-            if name == "mime-version" { hasVersion = true }
-            pass(field, &output)
+            if name == "mime-version" { hasMIMEVersion = true }
+            writeOrBuffer(field, &output)
         }
         field = []
     }
@@ -124,12 +124,12 @@ struct PartHeader: Sendable {
     private var isBoundaryMissing: Bool {
         let type = ContentType(HeaderFields(field, in: 0..<field.count).value("content-type"))
         return type.type.hasPrefix("multipart/") && type.parameter("boundary")?.isEmpty != false
-            && replaceable.count < Self.maximumField
+            && replaceableFields.count < Self.maximumField
     }
 
-    private mutating func pass(_ bytes: [UInt8], _ output: inout [UInt8]) {
+    private mutating func writeOrBuffer(_ bytes: [UInt8], _ output: inout [UInt8]) {
         if bytes.contains(where: { $0 >= 0x80 }) { hasInternationalizedField = true }
-        guard !replaceable.isEmpty else { return output += bytes }
+        guard !replaceableFields.isEmpty else { return output += bytes }
         laterFields += bytes
         guard laterFields.count > Self.maximumField else { return }
         output += laterFields

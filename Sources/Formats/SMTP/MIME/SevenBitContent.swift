@@ -3,7 +3,7 @@ internal import Primitives
 /// Converts a message in wire form to 7 bits, piece by piece.
 package struct SevenBitContent: Sendable {
     /// How many bytes of a part may be buffered to decide whether the part must be encoded.
-    package static let window = TransferEncoder.defaultWindow
+    package static let lookaheadSize = TransferEncoder.defaultLookaheadSize
 
     private var encoder: TransferEncoder
     private var unstuffer = DotUnstuffer()
@@ -18,7 +18,7 @@ package struct SevenBitContent: Sendable {
 
     /// For a message that will be DKIM-signed. `first` is its first piece, or the whole message if `isWhole`.
     package init(signing first: [UInt8], isWhole: Bool) {
-        encoder = TransferEncoder(.signing, window: isWhole ? first.count : TransferEncoder.defaultWindow)
+        encoder = TransferEncoder(.signing, lookaheadSize: isWhole ? first.count : TransferEncoder.defaultLookaheadSize)
     }
 
     package mutating func append(_ wire: ArraySlice<UInt8>) -> [UInt8] {

@@ -20,7 +20,7 @@ package struct TransferEncoder: Sendable {
     /// Multiparts that are nested more deeply are left unchanged.
     static let maximumDepth = 32
     /// How many bytes of a part are buffered to decide whether the part must be encoded.
-    package static let defaultWindow = 64 << 10
+    package static let defaultLookaheadSize = 64 << 10
     /// How many bytes of one line are buffered. The limit exceeds the longest valid text line.
     private static let maximumLine = 2048
     /// The longest delimiter line: `--`, 70 characters, `--`, and white space that gateways add (RFC 2046 §5.1.1).
@@ -29,12 +29,12 @@ package struct TransferEncoder: Sendable {
     private enum Section: Hashable {
         case header
         /// A body that is copied unchanged.
-        case kept
+        case verbatim
         /// The start of a body, which is buffered until it is known whether it needs encoding.
         case undecided
         case base64, quotedPrintable
         /// A body that is already base64. Stray 8-bit bytes are removed from it.
-        case encoded
+        case alreadyBase64
         /// A multipart's preamble or epilogue, which readers ignore (RFC 2046 §5.1.1).
         case preambleOrEpilogue
     }
@@ -47,26 +47,26 @@ package struct TransferEncoder: Sendable {
     }
 
     private let purpose: Purpose
-    private let window: Int
+    private let lookaheadSize: Int
     private var section = Section.header
     /// The open multiparts, innermost last.
     private var multiparts: [Multipart] = []
     /// The start of the current line, buffered while it may be a delimiter or a header line.
-    private var held: [UInt8] = []
-    private var isHolding = true
+    private var bufferedLine: [UInt8] = []
+    private var isBufferingLine = true
     private var lastByte: UInt8 = 0
     private var header: PartHeader
     /// The buffered start of the current body. `separator` is the empty line before it, if there was one.
-    private var waiting: [UInt8] = []
+    private var bufferedBody: [UInt8] = []
     private var separator: [UInt8] = []
     private var base64 = Base64Lines()
     private var quotedPrintable = QuotedPrintableLines()
 
     var hasInternationalizedField: Bool { header.hasInternationalizedField }
 
-    package init(_ purpose: Purpose, window: Int = defaultWindow) {
+    package init(_ purpose: Purpose, lookaheadSize: Int = defaultLookaheadSize) {
         self.purpose = purpose
-        self.window = window
+        self.lookaheadSize = lookaheadSize
         header = PartHeader(isPart: false, purpose)
     }
 
@@ -87,43 +87,44 @@ package struct TransferEncoder: Sendable {
 
     /// Call it at the end of the message, which may be in the middle of a line.
     package mutating func finish(_ output: inout [UInt8]) {
-        if section != .base64 || delimiter(of: held + [0x0d, 0x0a]) != nil {
-            if !held.isEmpty {
-                held += [0x0d, 0x0a]
+        if section != .base64 || delimiter(of: bufferedLine + [0x0d, 0x0a]) != nil {
+            if !bufferedLine.isEmpty {
+                bufferedLine += [0x0d, 0x0a]
                 endLine(&output)
             }
         } else {
-            held.withUnsafeBytes { pass($0, &output) }
+            bufferedLine.withUnsafeBytes { writeContent($0, &output) }
         }
         if section == .base64 { base64.appendLineEnd(&output) }
         endPart(&output)
     }
 
     private mutating func consume(_ piece: UnsafeRawBufferPointer, endsLine: Bool, _ output: inout [UInt8]) {
-        guard isHolding else {
-            pass(piece, &output)
-            isHolding = endsLine
+        guard isBufferingLine else {
+            writeContent(piece, &output)
+            isBufferingLine = endsLine
             return
         }
-        if endsLine, held.isEmpty, section != .header, piece[0] != 0x2d { return pass(piece, &output) }
-        held.append(contentsOf: piece)
+        if endsLine, bufferedLine.isEmpty, section != .header, piece[0] != 0x2d { return writeContent(piece, &output) }
+        bufferedLine.append(contentsOf: piece)
         if endsLine { return endLine(&output) }
-        guard !mustHoldLine else { return }
-        isHolding = false
-        held.withUnsafeBytes { pass($0, &output) }
-        held = []
+        guard !mustBufferLine else { return }
+        isBufferingLine = false
+        bufferedLine.withUnsafeBytes { writeContent($0, &output) }
+        bufferedLine = []
     }
 
     /// Whether the unfinished line must stay buffered, because it may be a header line or a delimiter.
-    private var mustHoldLine: Bool {
+    private var mustBufferLine: Bool {
         // The encoding is decided on whole lines, so that it does not depend on how the input is split.
-        if section == .header || section == .undecided { return held.count <= Self.maximumLine }
-        return !multiparts.isEmpty && held.count <= Self.maximumDelimiter && held.prefix(2).allSatisfy { $0 == 0x2d }
+        if section == .header || section == .undecided { return bufferedLine.count <= Self.maximumLine }
+        return !multiparts.isEmpty && bufferedLine.count <= Self.maximumDelimiter
+            && bufferedLine.prefix(2).allSatisfy { $0 == 0x2d }
     }
 
     private mutating func endLine(_ output: inout [UInt8]) {
-        let line = held
-        held.removeAll(keepingCapacity: true)
+        let line = bufferedLine
+        bufferedLine.removeAll(keepingCapacity: true)
         if let (level, isLast) = delimiter(of: line) {
             endPart(&output)
             output += line
@@ -133,7 +134,7 @@ package struct TransferEncoder: Sendable {
         } else if section == .header {
             consumeHeaderLine(line, &output)
         } else {
-            line.withUnsafeBytes { pass($0, &output) }
+            line.withUnsafeBytes { writeContent($0, &output) }
         }
     }
 
@@ -148,26 +149,26 @@ package struct TransferEncoder: Sendable {
 
     // MARK: Content
 
-    private mutating func pass(_ bytes: UnsafeRawBufferPointer, _ output: inout [UInt8]) {
+    private mutating func writeContent(_ bytes: UnsafeRawBufferPointer, _ output: inout [UInt8]) {
         switch section {
         case .header: header.append(bytes, to: &output)
-        case .kept: output.append(contentsOf: bytes)
+        case .verbatim: output.append(contentsOf: bytes)
         case .base64: base64.append(bytes, to: &output)
         case .quotedPrintable: quotedPrintable.append(bytes, to: &output)
         case .undecided:
-            waiting.append(contentsOf: bytes)
+            bufferedBody.append(contentsOf: bytes)
             if isEightBit(bytes) {
                 encode(&output)
-            } else if waiting.count > window {
+            } else if bufferedBody.count > lookaheadSize {
                 // The buffer is full, and 8-bit bytes may follow. Keep a part labelled 7-bit, unless the output must be 7-bit.
-                if purpose == .sevenBit || header.isEightBit { encode(&output) } else { keep(&output) }
+                if purpose == .sevenBit || header.isEightBit { encode(&output) } else { writePartUnencoded(&output) }
             }
-        case .encoded where isEightBit(bytes):
+        case .alreadyBase64 where isEightBit(bytes):
             // Decoders ignore 8-bit bytes in base64 (RFC 2045 §6.8).
             output.append(contentsOf: bytes.lazy.filter { $0 < 0x80 })
         case .preambleOrEpilogue where purpose == .sevenBit && isEightBit(bytes):
             output.append(contentsOf: bytes.lazy.map { $0 < 0x80 ? $0 : 0x3f })
-        case .encoded, .preambleOrEpilogue: output.append(contentsOf: bytes)
+        case .alreadyBase64, .preambleOrEpilogue: output.append(contentsOf: bytes)
         }
     }
 
@@ -176,21 +177,21 @@ package struct TransferEncoder: Sendable {
     private mutating func endPart(_ output: inout [UInt8]) {
         switch section {
         case .header: header.end(&output)
-        case .undecided: keep(&output)
+        case .undecided: writePartUnencoded(&output)
         case .base64: base64.finish(&output)
         case .quotedPrintable: quotedPrintable.finish(&output)
-        case .kept, .encoded, .preambleOrEpilogue: break
+        case .verbatim, .alreadyBase64, .preambleOrEpilogue: break
         }
     }
 
     /// Writes the buffered header and body start of a part that needs no encoding.
-    private mutating func keep(_ output: inout [UInt8]) {
+    private mutating func writePartUnencoded(_ output: inout [UInt8]) {
         correctEncoding()
         header.end(&output)
         output += separator
-        output += waiting
-        waiting = []
-        section = .kept
+        output += bufferedBody
+        bufferedBody = []
+        section = .verbatim
     }
 
     private mutating func encode(_ output: inout [UInt8]) {
@@ -198,12 +199,12 @@ package struct TransferEncoder: Sendable {
         let isReadable = isText && purpose != .text
         section = isReadable ? .quotedPrintable : .base64
         header.encoding = isReadable ? "quoted-printable" : "base64"
-        if purpose != .text { header.describe(waiting) }
+        if purpose != .text { header.addMissingMIMEFields(bufferedBody) }
         header.end(&output)
         output.append(text: "\r\n")
-        let text = waiting
-        waiting = []
-        text.withUnsafeBytes { pass($0, &output) }
+        let text = bufferedBody
+        bufferedBody = []
+        text.withUnsafeBytes { writeContent($0, &output) }
     }
 
     // MARK: Headers
@@ -214,7 +215,7 @@ package struct TransferEncoder: Sendable {
         // Like any receiver, treat the first line that is not a field as the start of the body.
         endHeader([], &output)
         if section == .header { return consumeHeaderLine(line, &output) }
-        line.withUnsafeBytes { pass($0, &output) }
+        line.withUnsafeBytes { writeContent($0, &output) }
     }
 
     /// - Parameter separator: The empty line, if there is one.
@@ -236,15 +237,15 @@ package struct TransferEncoder: Sendable {
             header = header.next(isPart: false)
             section = .header
         } else if purpose == .text {
-            if header.encoding == "binary" { encode(&output) } else { endKept(.kept, &output) }
+            if header.encoding == "binary" { encode(&output) } else { writeHeaderAndEnter(.verbatim, &output) }
         } else if isSignedByAuthor(type) || type.type.hasPrefix("multipart/") {
             // Encoding a multipart that is nested too deeply would hide its parts from readers (RFC 2045 §6.4).
-            endKept(.kept, &output)
+            writeHeaderAndEnter(.verbatim, &output)
         } else if header.encoding == "quoted-printable" {
             quotedPrintable = QuotedPrintableLines(isEncoded: true)
-            endKept(.quotedPrintable, &output)
+            writeHeaderAndEnter(.quotedPrintable, &output)
         } else if header.encoding == "base64" {
-            endKept(.encoded, &output)
+            writeHeaderAndEnter(.alreadyBase64, &output)
         } else {
             section = .undecided
         }
@@ -258,7 +259,7 @@ package struct TransferEncoder: Sendable {
     /// Writes the header of a multipart or attached message, whose encoding label depends on its parts (RFC 2045 §6.4).
     private mutating func endComposite(_ output: inout [UInt8]) {
         correctEncoding()
-        endKept(.kept, &output)
+        writeHeaderAndEnter(.verbatim, &output)
     }
 
     /// Downgrades a `binary` or `8bit` label that no longer applies to the converted content.
@@ -268,7 +269,7 @@ package struct TransferEncoder: Sendable {
         }
     }
 
-    private mutating func endKept(_ section: Section, _ output: inout [UInt8]) {
+    private mutating func writeHeaderAndEnter(_ section: Section, _ output: inout [UInt8]) {
         header.end(&output)
         output += separator
         self.section = section

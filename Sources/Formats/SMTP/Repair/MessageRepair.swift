@@ -78,7 +78,7 @@ package struct MessageRepair {
             guard message[start..<start + 6].withUnsafeBytes({ isMboxSeparator($0) }) else {
                 return 0
             }
-            start = RawLine(message, at: start).next
+            start = RawLine(message, at: start).nextLineStart
         }
         return start
     }
@@ -92,7 +92,7 @@ package struct MessageRepair {
 
     /// Converts CRs to LFs if the message has no other line endings (classic Mac OS), apart from the final CRLF that DATA adds.
     private static func convertingCREndings(_ message: RawMessage) -> RawMessage {
-        guard RawLine(message, at: 0).next == message.count else { return message }
+        guard RawLine(message, at: 0).nextLineStart == message.count else { return message }
         let end = message.count - (message[message.indices.suffix(2)] == [0x0d, 0x0a] ? 2 : 0)
         let hasBlankLine = message[0..<min(end, 256 << 10)].contains([0x0d, 0x0d])
         guard hasBlankLine, message[end - 1] != 0x0a else { return message }
@@ -108,7 +108,7 @@ package struct MessageRepair {
         let type = header.type ?? ContentType(entity.kind == .digestPart ? "message/rfc822" : nil)
         let separator = RawLine(message, at: walker.position)
         let needsSeparator = walker.position < message.count && (separator.text.isEmpty || entity.kind == .message)
-        if separator.text.isEmpty { walker.position = separator.next }
+        if separator.text.isEmpty { walker.position = separator.nextLineStart }
         if type.type == "message/rfc822" || type.type == "message/global", !header.isEncoded {
             write(header, of: entity, newEncoding: nil)
             if needsSeparator { output.appendLine([]) }
@@ -165,7 +165,7 @@ package struct MessageRepair {
             case "dkim-signature": header.hasSignature = true
             default: break
             }
-            walker.position = field.next
+            walker.position = field.nextFieldStart
         }
         header.range = header.range.lowerBound..<walker.position
         return header
@@ -175,22 +175,22 @@ package struct MessageRepair {
         if entity.kind == .message, !header.hasFrom, let author = defaults.author {
             let name = defaults.authorName.isEmpty ? [] : Array(defaults.authorName.utf8).quotedString + [0x20]
             let field = Array("From: ".utf8) + name + Array("<\(author)>\r\n".utf8)
-            output.append(FoldedField.shortened(EncodedField("from", field).bytes))
+            output.append(FoldedField.foldingLongLines(EncodedField("from", field).bytes))
         }
         var next = header.range.lowerBound
         while next < header.range.upperBound, var field = RawField(message, at: next) {
-            next = field.next
+            next = field.nextFieldStart
             if newEncoding != nil, field.name == "content-transfer-encoding" { continue }
             if entity.kind == .message { field.normalizeName() }
             guard field.size <= Self.largestEditedField, fieldBudget > 0 else {
-                output.append(field.shortened)
+                output.append(field.foldedSplittingLongWords)
                 continue
             }
             if !entity.isProtected, !header.hasSignature {
                 field.encodeLegacyText(charset: header.type?.parameter("charset") ?? declaredCharset)
                 if entity.kind == .message { field.completeAddresses(defaults) }
             }
-            let folded = field.folded
+            let folded = field.foldedEncodingLongWords
             fieldBudget -= folded.count
             output.append(folded)
         }

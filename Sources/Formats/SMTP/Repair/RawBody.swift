@@ -21,7 +21,7 @@ struct RawBody {
     private let message: RawMessage
     private var range: Range<Int>
     private var hasDefectiveLine = false
-    private var hasOtherLineEnding = false
+    private var hasNonCRLFLineEnding = false
 
     init(_ message: RawMessage, at start: Int) {
         self.message = message
@@ -29,9 +29,9 @@ struct RawBody {
     }
 
     mutating func append(_ line: RawLine) {
-        range = range.lowerBound..<line.next
+        range = range.lowerBound..<line.nextLineStart
         if line.isDefective { hasDefectiveLine = true }
-        if line.next - line.text.upperBound != 2 { hasOtherLineEnding = true }
+        if line.nextLineStart - line.text.upperBound != 2 { hasNonCRLFLineEnding = true }
     }
 
     /// The charset to declare for a body that names none (RFC 1428 §3); nil for ASCII.
@@ -52,7 +52,7 @@ struct RawBody {
         let isWide = ["utf-16", "utf-32"].contains { type.parameter("charset")?.lowercased().hasPrefix($0) == true }
         if type.type.hasPrefix("text/"), !isWide { return hasDefectiveLine ? textEncoding : .fold }
         // In binary data an LF is not a line ending.
-        return hasDefectiveLine || (encoding == "binary" && hasOtherLineEnding) ? .encodeBase64 : .fold
+        return hasDefectiveLine || (encoding == "binary" && hasNonCRLFLineEnding) ? .encodeBase64 : .fold
     }
 
     /// Chooses base64 for large non-Latin text. Quoted-printable would triple its size, which can exceed an upstream's limit.
@@ -67,7 +67,7 @@ struct RawBody {
         guard method != .encodeTextAsBase64 else { return writeTextAsBase64(to: &output) }
         for line in RawLine.all(message, in: range) {
             if method == .encodeQuotedPrintable || (method == .wrapQuotedPrintable && line.isDefective) {
-                var encoder = QuotedPrintableLines(isEncoded: method == .wrapQuotedPrintable, mayBeLong: true)
+                var encoder = QuotedPrintableLines(isEncoded: method == .wrapQuotedPrintable, mayHaveLongLines: true)
                 encode(line.text, to: &output) { encoder.append($0, to: &$1) }
                 encoder.finish(&output.buffer)
                 output.appendLine([])
@@ -80,7 +80,7 @@ struct RawBody {
                 wrapBase64(line, to: &output)
             } else {
                 let text = message[line.text].map { $0 == 0 || $0 == 0x0d ? 0x3f : $0 }
-                output.append(FoldedField.shortened(text + [0x0d, 0x0a]))
+                output.append(FoldedField.foldingLongLines(text + [0x0d, 0x0a]))
             }
         }
     }
@@ -90,9 +90,9 @@ struct RawBody {
         for piece in message.pieces(in: line.text) {
             // Drop control bytes, spaces and hyphens: decoders ignore them (RFC 2045 §6.8), and a hyphen could start a delimiter.
             digits = (Array(digits) + piece.lazy.filter { $0 > 0x20 && $0 != 0x2d })[...]
-            while digits.count > Base64Lines.length {
-                output.appendLine(digits.prefix(Base64Lines.length))
-                digits = digits.dropFirst(Base64Lines.length)
+            while digits.count > Base64Lines.lineLength {
+                output.appendLine(digits.prefix(Base64Lines.lineLength))
+                digits = digits.dropFirst(Base64Lines.lineLength)
             }
         }
         output.appendLine(digits)

@@ -5,7 +5,7 @@
 struct RawField {
     /// In lower case.
     let name: String
-    private(set) var next: Int
+    private(set) var nextFieldStart: Int
     /// The whole field, with CRLF line endings.
     private var bytes: [UInt8]
     private var nameEnd: Int
@@ -17,13 +17,13 @@ struct RawField {
             Self.withoutControl)
         guard let found = head.withUnsafeBytes({ FieldName.end(in: $0, from: 0, to: $0.count) }) else { return nil }
         name = String(decoding: head[..<found.name].map(lowercased), as: UTF8.self)
-        (nameEnd, colon, next, bytes) = (found.name, found.colon, start, [])
+        (nameEnd, colon, nextFieldStart, bytes) = (found.name, found.colon, start, [])
         for line in RawLine.all(message, in: start..<message.count) {
             let isContinuation = message[line.text.prefix(1)].contains { isBlank(Self.withoutControl($0)) }
-            guard next == start || isContinuation else { break }
+            guard nextFieldStart == start || isContinuation else { break }
             bytes += message[line.text].lazy.map(Self.withoutControl)
             bytes.append(text: "\r\n")
-            next = line.next
+            nextFieldStart = line.nextLineStart
         }
     }
 
@@ -40,14 +40,14 @@ struct RawField {
     var size: Int { bytes.count }
 
     /// The field with no line longer than SMTP allows. Overlong words are split by spaces.
-    var shortened: [UInt8] { FoldedField.shortened(bytes) }
+    var foldedSplittingLongWords: [UInt8] { FoldedField.foldingLongLines(bytes) }
 
-    /// Like `shortened`, but overlong words become encoded words, so that no spaces are inserted into their text.
-    var folded: [UInt8] {
+    /// Like `foldedSplittingLongWords`, but overlong words become encoded words, so that no spaces are inserted into their text.
+    var foldedEncodingLongWords: [UInt8] {
         guard bytes.count > ContentCollector.maximumLine,
             RawLine.all(RawMessage(bytes), in: bytes.indices).contains(where: \.isDefective)
         else { return bytes }
-        return FoldedField.shortened(EncodedField(name, bytes, encoding: .longWords).bytes)
+        return FoldedField.foldingLongLines(EncodedField(name, bytes, encoding: .longWords).bytes)
     }
 
     /// Removes the obsolete white space before the colon (RFC 5322 §4.5), which many parsers take for the header's end.

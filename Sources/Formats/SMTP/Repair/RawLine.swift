@@ -2,7 +2,7 @@
 struct RawLine {
     /// Without the line ending.
     let text: Range<Int>
-    let next: Int
+    let nextLineStart: Int
     /// Whether the line contains a NUL or a lone CR, or is longer than SMTP allows.
     let isDefective: Bool
 
@@ -23,7 +23,7 @@ struct RawLine {
             end += length
             if length < piece.count { break }
         }
-        next = min(end + 1, message.count)
+        nextLineStart = min(end + 1, message.count)
         while end > start, message[end - 1] == 0x0d { end -= 1 }
         text = start..<end
         isDefective = firstControl < end || text.count > FoldedField.maximumLineLength
@@ -33,7 +33,7 @@ struct RawLine {
         sequence(state: range.lowerBound) { position in
             guard position < range.upperBound else { return nil }
             let line = RawLine(message, at: position)
-            position = line.next
+            position = line.nextLineStart
             return line
         }
     }

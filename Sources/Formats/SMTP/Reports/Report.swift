@@ -83,9 +83,9 @@ package struct DeliveryReport: Hashable, Sendable {
     /// The returned header is truncated to this many bytes, in whole lines.
     package static let maximumHeader = 32 * 1024
     /// A longer message is never returned whole, because the report must fit into an outcome's 1 MiB journal frame.
-    package static let maximumWhole = 256 * 1024
+    package static let maximumReturnedMessageSize = 256 * 1024
     /// `shortenReplies` truncates each reply and reason to this many bytes by default.
-    package static let shortReply = 256
+    package static let shortenedReplyLength = 256
     /// A report lists at most this many recipients; its text says how many more there were.
     package static let maximumRecipients = 1000
 
@@ -115,7 +115,7 @@ package struct DeliveryReport: Hashable, Sendable {
 
     /// Truncates the replies and cancellation reasons. Returns false if none exceeded the limit.
     @discardableResult
-    package mutating func shortenReplies(to limit: Int = shortReply) -> Bool {
+    package mutating func shortenReplies(to limit: Int = shortenedReplyLength) -> Bool {
         let before = recipients
         for index in recipients.indices {
             if let text = recipients[index].reply?.text {
@@ -131,8 +131,8 @@ package struct DeliveryReport: Hashable, Sendable {
     package func content() -> Content {
         var text = ReportText()
         writeHeader(&text)
-        text.line("This is a MIME-encoded message (RFC 3464).")
-        text.line("")
+        text.writeLine("This is a MIME-encoded message (RFC 3464).")
+        text.writeLine("")
         let explanation = self.explanation
         let isPlain = explanation.bytes.allSatisfy { $0 < 0x80 }
         write(part: "text/plain; charset=\(isPlain ? "us-ascii" : "utf-8")", "Notification", explanation, &text)
@@ -142,7 +142,7 @@ package struct DeliveryReport: Hashable, Sendable {
             part: isGlobalStatus ? "message/global-delivery-status" : "message/delivery-status", "Delivery report",
             status, &text)
         writeOriginal(&text)
-        text.line("--\(boundary)--")
+        text.writeLine("--\(boundary)--")
         let isEightBit = text.bytes.contains { $0 >= 0x80 }
         return Content(bytes: text.bytes, body: isEightBit ? .eightBit : .sevenBit, smtputf8: isInternationalized)
     }
@@ -151,7 +151,7 @@ package struct DeliveryReport: Hashable, Sendable {
     private var isInternationalized: Bool { from.isInternationalized || to.isInternationalized }
     private var hasFailures: Bool { recipients.contains { $0.cause.isFailure } }
     private var isDelay: Bool { !hasFailures && recipients.contains { $0.cause == .delayed } }
-    private var named: ArraySlice<Recipient> { recipients.prefix(Self.maximumRecipients) }
+    private var listedRecipients: ArraySlice<Recipient> { recipients.prefix(Self.maximumRecipients) }
     private var host: String { String(reportingHost.map { $0.isASCII && $0 > " " && $0 != "\u{7f}" ? $0 : "?" }) }
     private var boundary: String { "=_report_\(id)" }
 }
@@ -167,76 +167,78 @@ extension DeliveryReport {
             } else {
                 "Successful Mail Relay Report"
             }
-        text.line("Date: \(date.rfc5322)")
-        text.line("From: Mail Delivery System <", from.bytes, ">")
-        text.line("To: <", to.bytes, ">")
-        text.line("Subject: \(subject)")
-        text.line("Message-ID: <\(id)@\(host)>")
-        text.line("Auto-Submitted: auto-replied")
-        text.line("MIME-Version: 1.0")
-        text.line("Content-Type: multipart/report; report-type=delivery-status;")
-        text.line("\tboundary=\"\(boundary)\"")
-        text.line("")
+        text.writeLine("Date: \(date.rfc5322)")
+        text.writeLine("From: Mail Delivery System <", from.bytes, ">")
+        text.writeLine("To: <", to.bytes, ">")
+        text.writeLine("Subject: \(subject)")
+        text.writeLine("Message-ID: <\(id)@\(host)>")
+        text.writeLine("Auto-Submitted: auto-replied")
+        text.writeLine("MIME-Version: 1.0")
+        text.writeLine("Content-Type: multipart/report; report-type=delivery-status;")
+        text.writeLine("\tboundary=\"\(boundary)\"")
+        text.writeLine("")
     }
 
     /// Writes a MIME part. A non-ASCII body becomes quoted-printable, unless the report is sent with SMTPUTF8.
     private func write(part type: String, _ description: String, _ body: ReportText, _ text: inout ReportText) {
-        text.line("--\(boundary)")
-        text.line("Content-Type: \(type)")
-        text.line("Content-Description: \(description)")
+        text.writeLine("--\(boundary)")
+        text.writeLine("Content-Type: \(type)")
+        text.writeLine("Content-Description: \(description)")
         let isASCII = body.bytes.allSatisfy { $0 < 0x80 }
-        if !isASCII { text.line("Content-Transfer-Encoding: \(isInternationalized ? "8bit" : "quoted-printable")") }
-        text.line("")
+        if !isASCII {
+            text.writeLine("Content-Transfer-Encoding: \(isInternationalized ? "8bit" : "quoted-printable")")
+        }
+        text.writeLine("")
         text.append(wire: isASCII || isInternationalized ? body.bytes : quotedPrintable(wire: body.bytes))
     }
 
     /// The human-readable part.
     private var explanation: ReportText {
         var text = ReportText()
-        text.line("This is the mail system at host \(host).")
+        text.writeLine("This is the mail system at host \(host).")
         if isDelay {
-            text.line("")
-            text.paragraph("THIS IS A WARNING ONLY. YOU DO NOT NEED TO SEND YOUR MESSAGE AGAIN.")
-            text.line("")
+            text.writeLine("")
+            text.writeParagraph("THIS IS A WARNING ONLY. YOU DO NOT NEED TO SEND YOUR MESSAGE AGAIN.")
+            text.writeLine("")
             let until = retriedUntil.map { " It will be retried until \($0.rfc5322)." } ?? ""
-            text.paragraph("Your message could not be delivered yet." + until)
-            write(named.filter { $0.cause == .delayed }, &text)
+            text.writeParagraph("Your message could not be delivered yet." + until)
+            write(listedRecipients.filter { $0.cause == .delayed }, &text)
         } else if hasFailures {
-            text.line("")
-            text.paragraph("I'm sorry to have to inform you that your message could not be delivered to:")
-            write(named.filter(\.cause.isFailure), &text)
+            text.writeLine("")
+            text.writeParagraph("I'm sorry to have to inform you that your message could not be delivered to:")
+            write(listedRecipients.filter(\.cause.isFailure), &text)
         }
-        let relayed = named.filter { $0.cause == .relayed }
+        let relayed = listedRecipients.filter { $0.cause == .relayed }
         if !relayed.isEmpty {
-            text.line("")
-            text.paragraph(
+            text.writeLine("")
+            text.writeParagraph(
                 "Your message was relayed for the following recipients to a server that does not confirm "
                     + "delivery. You will be notified again only if delivery fails:")
             write(relayed, &text)
         }
-        if recipients.count > named.count {
-            text.line("")
-            text.line("and \(recipients.count - named.count) more recipients.")
+        if recipients.count > listedRecipients.count {
+            text.writeLine("")
+            text.writeLine("and \(recipients.count - listedRecipients.count) more recipients.")
         }
         if !quote.isEmpty {
-            text.line("")
-            text.line("The remote mail system reported:")
-            text.line("")
-            text.quote(quote)
+            text.writeLine("")
+            text.writeLine("The remote mail system reported:")
+            text.writeLine("")
+            text.writeQuote(quote)
         }
-        text.line("")
-        text.paragraph("The message arrived here on \(arrival.rfc5322) and had the queue id \(originalID).")
-        text.line("")
+        text.writeLine("")
+        text.writeParagraph("The message arrived here on \(arrival.rfc5322) and had the queue id \(originalID).")
+        text.writeLine("")
         return text
     }
 
     private func write(_ recipients: [Recipient], _ text: inout ReportText) {
         for recipient in recipients {
-            text.line("")
-            text.line("<", recipient.address.bytes, ">")
-            text.paragraph(recipient.explanation, indent: 4)
+            text.writeLine("")
+            text.writeLine("<", recipient.address.bytes, ">")
+            text.writeParagraph(recipient.explanation, indent: 4)
             if let reply = recipient.reply {
-                text.paragraph((recipient.remote.map { "\($0) said: " } ?? "") + reply.description, indent: 4)
+                text.writeParagraph((recipient.remote.map { "\($0) said: " } ?? "") + reply.description, indent: 4)
             }
         }
     }
@@ -244,34 +246,36 @@ extension DeliveryReport {
     /// The machine-readable part (RFC 3464 §2).
     private var status: ReportText {
         var text = ReportText()
-        if let id = XText.decode(envelopeID), !id.isEmpty { text.line("Original-Envelope-Id: ", id) }
-        text.field("Reporting-MTA", "dns; \(host)")
-        text.field("X-Baton-Queue-ID", originalID.description)
-        text.field("Arrival-Date", arrival.rfc5322)
+        if let id = XText.decode(envelopeID), !id.isEmpty { text.writeLine("Original-Envelope-Id: ", id) }
+        text.writeField("Reporting-MTA", "dns; \(host)")
+        text.writeField("X-Baton-Queue-ID", originalID.description)
+        text.writeField("Arrival-Date", arrival.rfc5322)
         switch hold {
-        case .interval(let seconds): text.field("Future-Release-Request", "for;\(seconds)")
-        case .until(let time): text.field("Future-Release-Request", "until;\(time.rfc3339)")
+        case .interval(let seconds): text.writeField("Future-Release-Request", "for;\(seconds)")
+        case .until(let time): text.writeField("Future-Release-Request", "until;\(time.rfc3339)")
         case nil: break
         }
-        for recipient in named {
-            text.line("")
-            if let original = original(of: recipient) { text.line("Original-Recipient: ", original) }
+        for recipient in listedRecipients {
+            text.writeLine("")
+            if let original = original(of: recipient) { text.writeLine("Original-Recipient: ", original) }
             let address = recipient.address
             if address.isInternationalized {
-                text.line(
+                text.writeLine(
                     "Final-Recipient: utf-8; ",
                     isInternationalized ? address.bytes : UniText.encode(address.bytes))
             } else {
-                text.line("Final-Recipient: rfc822; ", address.bytes)
+                text.writeLine("Final-Recipient: rfc822; ", address.bytes)
             }
-            text.field("Action", recipient.action)
-            text.field("Status", recipient.status.description)
-            if let remote = recipient.remote { text.field("Remote-MTA", "dns; \(remote)") }
-            if let reply = recipient.reply { text.field("Diagnostic-Code", "smtp; \(reply)") }
-            if let last = recipient.lastAttempt { text.field("Last-Attempt-Date", last.rfc5322) }
-            if recipient.cause == .delayed, let retriedUntil { text.field("Will-Retry-Until", retriedUntil.rfc5322) }
+            text.writeField("Action", recipient.action)
+            text.writeField("Status", recipient.status.description)
+            if let remote = recipient.remote { text.writeField("Remote-MTA", "dns; \(remote)") }
+            if let reply = recipient.reply { text.writeField("Diagnostic-Code", "smtp; \(reply)") }
+            if let last = recipient.lastAttempt { text.writeField("Last-Attempt-Date", last.rfc5322) }
+            if recipient.cause == .delayed, let retriedUntil {
+                text.writeField("Will-Retry-Until", retriedUntil.rfc5322)
+            }
         }
-        text.line("")
+        text.writeLine("")
         return text
     }
 
@@ -296,7 +300,7 @@ extension DeliveryReport {
         guard case .whole(let message) = original, hasFailures else {
             let header = returnedHeader
             part.append(wire: header)
-            part.line("")
+            part.writeLine("")
             let isGlobal = header.contains { $0 >= 0x80 }
             return write(
                 part: isGlobal ? "message/global-headers" : "text/rfc822-headers", "Undelivered Message Headers", part,
@@ -304,17 +308,17 @@ extension DeliveryReport {
         }
         let hasGlobalHeader = Self.header(of: message).contains { $0 >= 0x80 }
         part.append(wire: message)
-        if message.last != 0x0a { part.line("") }
+        if message.last != 0x0a { part.writeLine("") }
         if hasGlobalHeader || message.allSatisfy({ $0 < 0x80 }) {
             return write(
                 part: hasGlobalHeader ? "message/global" : "message/rfc822", "Undelivered Message", part, &text)
         }
         // `message/rfc822` must not be encoded (RFC 2046 §5.2.1). If an upstream lacks 8BITMIME, its inner parts are encoded later.
-        text.line("--\(boundary)")
-        text.line("Content-Type: message/rfc822")
-        text.line("Content-Description: Undelivered Message")
-        text.line("Content-Transfer-Encoding: 8bit")
-        text.line("")
+        text.writeLine("--\(boundary)")
+        text.writeLine("Content-Type: message/rfc822")
+        text.writeLine("Content-Description: Undelivered Message")
+        text.writeLine("Content-Transfer-Encoding: 8bit")
+        text.writeLine("")
         text.append(wire: part.bytes)
     }
 
@@ -329,7 +333,7 @@ extension DeliveryReport {
     }
 
     /// RFC 5321 §4.5.3.1.6 allows 998 octets plus a stuffing dot, so every line that was accepted is returned in full.
-    private static let longestLine = 999
+    private static let maximumLineLength = 999
 
     /// The original's header, sanitized: bounded in size, with lines within RFC 5322's limit, no control bytes, and no
     /// 8-bit bytes unless it is valid UTF-8.
@@ -345,7 +349,7 @@ extension DeliveryReport {
             if words.isEmpty || header.count + words.count + 2 > Self.maximumHeader { break }
             // Dot-stuffed input never has a single leading dot. If one occurs anyway, it must not end the report.
             if words.first == 0x2e, words.dropFirst().first != 0x2e { header.append(0x2e) }
-            ReportText.append(words, keepingUTF8: isText, limit: Self.longestLine, to: &header)
+            ReportText.append(words, keepingUTF8: isText, limit: Self.maximumLineLength, to: &header)
             header.append(text: "\r\n")
         }
         return header

@@ -11,34 +11,34 @@ struct ReportText {
     private(set) var bytes: [UInt8] = []
 
     /// Writes a line of Baton's own text, with an address or other untrusted UTF-8 between `before` and `after`.
-    mutating func line(_ before: String, _ address: [UInt8] = [], _ after: String = "") {
+    mutating func writeLine(_ before: String, _ address: [UInt8] = [], _ after: String = "") {
         var line: [UInt8] = []
         Self.append(before.utf8, keepingUTF8: false, limit: 200, to: &line)
         Self.append(address, keepingUTF8: true, limit: 700, to: &line)
         Self.append(after.utf8, keepingUTF8: false, limit: 80, to: &line)
-        end(line[...])
+        appendStuffedLine(line[...])
     }
 
     /// Writes any text, including untrusted text, wrapped at spaces.
-    mutating func paragraph(_ text: String, indent: Int = 0) {
+    mutating func writeParagraph(_ text: String, indent: Int = 0) {
         let blanks = [UInt8](repeating: 0x20, count: indent)
         wrap(text, first: blanks, rest: blanks)
     }
 
     /// Writes untrusted text with `> ` before each line, so that no line passes for a MIME boundary or for our own text.
-    mutating func quote(_ text: String) {
+    mutating func writeQuote(_ text: String) {
         for quoted in text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false) {
             var rest = quoted
             repeat {
                 // 175 scalars of up to four bytes each fit into the 700 bytes that `line` allows.
-                line("> ", Array(String(rest.prefix(175)).utf8))
+                writeLine("> ", Array(String(rest.prefix(175)).utf8))
                 rest = rest.dropFirst(175)
             } while !rest.isEmpty
         }
     }
 
     /// Writes a header field whose value may be untrusted, folded at spaces.
-    mutating func field(_ name: String, _ value: String) {
+    mutating func writeField(_ name: String, _ value: String) {
         wrap(value, first: Array("\(name): ".utf8), rest: Array("    ".utf8))
     }
 
@@ -49,7 +49,7 @@ struct ReportText {
         var isEmpty = true
         for word in text.utf8.split(whereSeparator: { $0 == 0x20 || $0 == 0x09 || $0 == 0x0a || $0 == 0x0d }) {
             if !isEmpty, line.count + 1 + word.count > Self.width {
-                end(line[...])
+                appendStuffedLine(line[...])
                 line = rest
                 isEmpty = true
             }
@@ -57,10 +57,10 @@ struct ReportText {
             Self.append(word, keepingUTF8: false, limit: Self.maximumLine - rest.count - first.count, to: &line)
             isEmpty = false
         }
-        end(line[...])
+        appendStuffedLine(line[...])
     }
 
-    private mutating func end(_ line: ArraySlice<UInt8>) {
+    private mutating func appendStuffedLine(_ line: ArraySlice<UInt8>) {
         if line.first == 0x2e { bytes.append(0x2e) }
         bytes.append(contentsOf: line)
         bytes.append(text: "\r\n")

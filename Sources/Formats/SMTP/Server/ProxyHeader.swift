@@ -71,10 +71,10 @@ extension ProxyHeader {
         }
         guard bytes[end + 1] == 0x0a else { return .malformed(.bareLineEnd) }
         let words = window[lineStart.count..<end].split(separator: 0x20, omittingEmptySubsequences: false)
-        return named(by: words).map { .header($0, length: end + 2) }
+        return headerDescribed(by: words).map { .header($0, length: end + 2) }
     }
 
-    private static func named(by words: [Slice<UnsafeRawBufferPointer>]) -> Parsed {
+    private static func headerDescribed(by words: [Slice<UnsafeRawBufferPointer>]) -> Parsed {
         guard let name = words.first else { return .fault(.protocolName) }
         // Whatever follows UNKNOWN is to be ignored (§2.1).
         if name.elementsEqual("UNKNOWN".utf8) { return .success(.unknown) }
@@ -140,15 +140,19 @@ extension ProxyHeader {
         // Only TCP over IP identifies an SMTP client; datagram and Unix sockets do not.
         guard family & 0x0f == 1 else { return .success(.unknown) }
         switch family >> 4 {
-        case 1: return .success(.client(.v4(big(block, at: 0)), port: big(block, at: 8)))
+        case 1: return .success(.client(.v4(loadBigEndian(block, at: 0)), port: loadBigEndian(block, at: 8)))
         case 2:
             return .success(
-                .client(IPAddress(high: big(block, at: 0), low: big(block, at: 8)), port: big(block, at: 32)))
+                .client(
+                    IPAddress(high: loadBigEndian(block, at: 0), low: loadBigEndian(block, at: 8)),
+                    port: loadBigEndian(block, at: 32)))
         default: return .success(.unknown)
         }
     }
 
-    private static func big<T: FixedWidthInteger & BitwiseCopyable>(_ block: UnsafeRawBufferPointer, at offset: Int)
+    private static func loadBigEndian<T: FixedWidthInteger & BitwiseCopyable>(
+        _ block: UnsafeRawBufferPointer, at offset: Int
+    )
         -> T
     {
         T(bigEndian: block.loadUnaligned(fromByteOffset: offset, as: T.self))
@@ -160,7 +164,7 @@ extension IPAddress {
     /// that form.
     init(high: UInt64, low: UInt64) {
         let address = IPAddress.v6(high: high, low: low)
-        self = address.otherForm ?? address
+        self = address.ipv4MappedCounterpart ?? address
     }
 }
 

@@ -10,10 +10,10 @@ extension ServerSession {
         guard let authentication = policy.authentication else { return fail(.notImplemented) }
         guard user == nil else { return fail(.alreadyAuthenticated) }
         // RFC 4954 requires EHLO, but some clients log in after HELO.
-        guard hello != nil else { return fail(.sayHello) }
+        guard hello != nil else { return fail(.helloRequired) }
         if case .transaction = stage { return fail(.nestedMail) }
         guard isAuthenticationOffered else { return fail(.authenticationNeedsTLS) }
-        let words = command.line[command.argument...].split(separator: 0x20)
+        let words = command.line[command.argumentStart...].split(separator: 0x20)
         guard let asked = words.first, words.count <= 2 else { return fail(.authenticationSyntax) }
         let name = String(decoding: asked, as: UTF8.self).uppercased()
         guard authentication.mechanisms(isTLS: client.isTLS).contains(name) else { return fail(.unknownMechanism) }
@@ -23,7 +23,7 @@ extension ServerSession {
         return .authenticate(mechanism: name, initial: initial == "=" ? "" : initial)
     }
 
-    mutating func answer(_ line: UnsafeRawBufferPointer) -> Action {
+    mutating func handleSASLResponse(_ line: UnsafeRawBufferPointer) -> Action {
         guard line.count != 1 || line[0] != 0x2a else {
             stage = .ready
             return fail(.authenticationCancelled)

@@ -10,11 +10,11 @@ package struct Chunk: Hashable, Sendable {
 /// The chunk follows its command even if the command is rejected. It is therefore always read before the reply, or its
 /// lines would be interpreted as commands. If its length cannot be parsed, the session ends.
 extension ServerSession {
-    mutating func chunk(_ command: ServerCommand) -> Action {
-        guard command.malformation == nil, let chunk = command.parseChunk() else { return close(.malformedChunk) }
+    mutating func handleBDAT(_ command: ServerCommand) -> Action {
+        guard command.malformedLineReply == nil, let chunk = command.parseChunk() else { return close(.malformedChunk) }
         switch stage {
         case .chunks(let refusal):
-            if chunk.count == 0, !chunk.isLast { return idle(refusal ?? .chunkOk(0)) }
+            if chunk.count == 0, !chunk.isLast { return replyToIdleCommand(refusal ?? .chunkOk(0)) }
             guard let refusal else { return .collectChunk(envelope, chunk) }
             if chunk.isLast { endTransaction() }
             return skip(chunk, .reply(refusal, mayWait: false))
@@ -22,7 +22,7 @@ extension ServerSession {
             endRecipients()
             stage = .chunks(refusal: nil)
             return .collectChunk(envelope, chunk)
-        case .transaction: return skip(chunk, idle(.noRecipients))
+        case .transaction: return skip(chunk, replyToIdleCommand(.noRecipients))
         default:
             let isInClear = policy.requiresTLS && !client.isTLS
             return skip(chunk, isInClear ? fail(.startTLSFirst) : failWithoutMail(mayWait: false))
@@ -45,9 +45,9 @@ extension ServerSession {
     /// any client could keep the server reading for hours.
     private mutating func skip(_ chunk: Chunk, _ action: Action) -> Action {
         guard case .reply(let reply, _) = action else { return action }
-        let (sum, isOverflow) = skipped.addingReportingOverflow(chunk.count)
+        let (sum, isOverflow) = skippedChunkBytes.addingReportingOverflow(chunk.count)
         guard !isOverflow, sum <= policy.maximumMessageSize else { return close(reply) }
-        skipped = sum
+        skippedChunkBytes = sum
         return .skipChunk(chunk.count, reply)
     }
 }
@@ -56,7 +56,7 @@ extension ServerCommand {
     /// `BDAT chunk-size [LAST]`
     func parseChunk() -> Chunk? {
         guard end > 4, line[4] == 0x20 else { return nil }
-        var position = argument
+        var position = argumentStart
         var count: UInt64 = 0
         while position < end, isDigit(line[position]) {
             let (tens, isTooLong) = count.multipliedReportingOverflow(by: 10)
@@ -65,7 +65,7 @@ extension ServerCommand {
             count = sum
             position += 1
         }
-        guard position > argument else { return nil }
+        guard position > argumentStart else { return nil }
         if position == end { return Chunk(count: count, isLast: false) }
         let word = position
         while position < end, line[position] == 0x20 { position += 1 }
@@ -79,7 +79,7 @@ extension Reply {
 
     static let malformedChunk = Reply(
         501, 5, 5, 4, "Syntax: BDAT size [LAST]; the end of the chunk cannot be found without a size; closing")
-    static let chunksBegan = Reply(503, 5, 5, 1, "A BDAT transfer is in progress; send the last chunk or RSET")
+    static let bdatInProgress = Reply(503, 5, 5, 1, "A BDAT transfer is in progress; send the last chunk or RSET")
     static let binaryNeedsChunks = Reply(
         503, 5, 5, 1, "A message with BODY=BINARYMIME must be sent with BDAT, not DATA")
 }

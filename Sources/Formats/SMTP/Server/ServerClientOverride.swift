@@ -8,7 +8,7 @@ package import Primitives
 /// The session restarts as that client's. The attributes of several commands accumulate, because a command is limited
 /// to 512 octets. XCLIENT can impersonate any client, so the listener's configuration lists who may use it.
 package struct ClientOverride: Hashable, Sendable {
-    package enum Fact<Value: Hashable & Sendable>: Hashable, Sendable {
+    package enum AttributeState<Value: Hashable & Sendable>: Hashable, Sendable {
         case absent
         /// `[UNAVAILABLE]`, or `[TEMPUNAVAIL]`.
         case unavailable
@@ -20,16 +20,16 @@ package struct ClientOverride: Hashable, Sendable {
     }
 
     /// The client's reverse DNS name.
-    package var name = Fact<[UInt8]>.absent
-    package var address = Fact<IPAddress>.absent
-    package var port = Fact<UInt16>.absent
+    package var name = AttributeState<[UInt8]>.absent
+    package var address = AttributeState<IPAddress>.absent
+    package var port = AttributeState<UInt16>.absent
     /// The name in the client's EHLO or HELO.
-    package var hello = Fact<[UInt8]>.absent
-    package var isExtended = Fact<Bool>.absent
+    package var hello = AttributeState<[UInt8]>.absent
+    package var isExtended = AttributeState<Bool>.absent
     /// The user name with which the client authenticated at the proxy.
-    package var login = Fact<[UInt8]>.absent
-    package var destinationAddress = Fact<IPAddress>.absent
-    package var destinationPort = Fact<UInt16>.absent
+    package var login = AttributeState<[UInt8]>.absent
+    package var destinationAddress = AttributeState<IPAddress>.absent
+    package var destinationPort = AttributeState<UInt16>.absent
 
     static let attributes = "NAME ADDR PORT PROTO HELO LOGIN DESTADDR DESTPORT"
 
@@ -43,7 +43,7 @@ package struct ClientOverride: Hashable, Sendable {
             Self.set(&hello, value) {
                 $0.allSatisfy { $0 > 0x20 && $0 < 0x7f } && $0.count <= Address.Limit.domain ? $0 : nil
             }
-        case "PROTO": Self.set(&isExtended, value) { ["SMTP": false, "ESMTP": true][Self.word($0)] }
+        case "PROTO": Self.set(&isExtended, value) { ["SMTP": false, "ESMTP": true][Self.uppercasedText($0)] }
         case "LOGIN": Self.set(&login, value) { $0.count <= 255 ? $0 : nil }
         case "DESTADDR": Self.set(&destinationAddress, value, Self.address)
         case "DESTPORT": Self.set(&destinationPort, value, Self.port)
@@ -51,8 +51,10 @@ package struct ClientOverride: Hashable, Sendable {
         }
     }
 
-    private static func set<Value>(_ fact: inout Fact<Value>, _ text: [UInt8], _ read: ([UInt8]) -> Value?) -> Bool {
-        if ["[UNAVAILABLE]", "[TEMPUNAVAIL]"].contains(word(text)) {
+    private static func set<Value>(_ fact: inout AttributeState<Value>, _ text: [UInt8], _ read: ([UInt8]) -> Value?)
+        -> Bool
+    {
+        if ["[UNAVAILABLE]", "[TEMPUNAVAIL]"].contains(uppercasedText(text)) {
             fact = .unavailable
             return true
         }
@@ -61,7 +63,7 @@ package struct ClientOverride: Hashable, Sendable {
         return true
     }
 
-    private static func word(_ text: [UInt8]) -> String { String(decoding: text, as: UTF8.self).uppercased() }
+    private static func uppercasedText(_ text: [UInt8]) -> String { String(decoding: text, as: UTF8.self).uppercased() }
 
     private static func isHostText(_ byte: UInt8) -> Bool {
         isLetter(byte) || isDigit(byte) || byte == 0x2d || byte == 0x2e || byte == 0x5f
@@ -103,7 +105,7 @@ extension ServerSession {
 extension ServerCommand {
     /// `XCLIENT 1*( SP name "=" xtext )`
     fileprivate func parse(_ override: inout ClientOverride) -> Bool {
-        var position = argument
+        var position = argumentStart
         while position < end {
             let word = line[position..<end].prefix { $0 != 0x20 }
             guard let equals = word.firstIndex(of: 0x3d), let value = XText.decode(word[(equals + 1)...]),

@@ -32,7 +32,7 @@ struct ServerCommand {
     let line: UnsafeRawBufferPointer
     let verb: Verb
     /// Where the argument begins, after one or more spaces; the end of the line when there is none.
-    let argument: Int
+    let argumentStart: Int
     /// The end of the line without trailing white space, which is tolerated (§4.1.1).
     let end: Int
 
@@ -46,14 +46,14 @@ struct ServerCommand {
         while argument < end, text[argument] == 0x20 { argument += 1 }
         self.line = text
         self.end = end
-        self.argument = argument
+        self.argumentStart = argument
         verb = ServerCommand.verb(text, word)
     }
 
-    var hasArgument: Bool { argument < end }
+    var hasArgument: Bool { argumentStart < end }
 
     /// The rejection for a line that is invalid for any command; nil if there is none.
-    var malformation: Reply? {
+    var malformedLineReply: Reply? {
         // No command may contain a control character other than TAB. That includes CR and LF.
         if line.hasControl, line.contains(where: { $0 < 0x20 && $0 != 0x09 || $0 == 0x7f }) { return .malformedLine }
         if end > maximumLength { return .overlongLine }
@@ -63,14 +63,16 @@ struct ServerCommand {
     /// The argument, if it is one word of printable ASCII.
     var singleWord: Range<Int>? {
         guard hasArgument else { return nil }
-        for index in argument..<end where line[index] <= 0x20 || line[index] >= 0x7f { return nil }
-        return argument..<end
+        for index in argumentStart..<end where line[index] <= 0x20 || line[index] >= 0x7f { return nil }
+        return argumentStart..<end
     }
 
     /// The argument with `?` for spaces and non-ASCII bytes, which computer names may contain. Nil if there is none.
-    var anyName: [UInt8]? {
+    var sanitizedHelloName: [UInt8]? {
         guard hasArgument else { return nil }
-        return line[argument..<end].prefix(Address.Limit.domain).map { $0 > 0x20 && $0 < 0x7f ? $0 : UInt8(ascii: "?") }
+        return line[argumentStart..<end].prefix(Address.Limit.domain).map {
+            $0 > 0x20 && $0 < 0x7f ? $0 : UInt8(ascii: "?")
+        }
     }
 
     private static func verb(_ line: UnsafeRawBufferPointer, _ count: Int) -> Verb {
@@ -114,8 +116,8 @@ extension ServerCommand {
 
     /// `MAIL FROM:<reverse-path>` with the parameters of `MailParameter`.
     func parseMail(_ policy: ServerPolicy, isTLS: Bool) -> Result<Envelope, Refused> {
-        guard hasWord("FROM:", in: line, at: argument) else { return refused(.mailSyntax) }
-        var path = PathScanner(line: line, from: afterSpaces(argument + 5), isLenient: policy.mayRelay)
+        guard hasWord("FROM:", in: line, at: argumentStart) else { return refused(.mailSyntax) }
+        var path = PathScanner(line: line, from: afterSpaces(argumentStart + 5), isLenient: policy.mayRelay)
         var mailbox: PathScanner.Mailbox?
         do throws(PathError) {
             if case .mailbox(let found) = try path.scanCommandPath() { mailbox = found }
@@ -150,15 +152,15 @@ extension ServerCommand {
 
     /// `RCPT TO:<forward-path>` with the parameters of DSN.
     func parseRecipient(_ policy: ServerPolicy, mayRelay: Bool, smtputf8: Bool) -> Result<RecipientCommand, Refused> {
-        guard hasWord("TO:", in: line, at: argument) else { return refused(.recipientSyntax) }
-        var path = PathScanner(line: line, from: afterSpaces(argument + 3), isLenient: mayRelay)
+        guard hasWord("TO:", in: line, at: argumentStart) else { return refused(.recipientSyntax) }
+        var path = PathScanner(line: line, from: afterSpaces(argumentStart + 3), isLenient: mayRelay)
         let found: PathScanner.Path
         do throws(PathError) { found = try path.scanCommandPath() } catch { return refused(.malformedRecipient(error)) }
         guard case .mailbox(let mailbox) = found else { return refused(.malformedRecipient(.nullPath)) }
         var options = RecipientOptions()
         if path.position < end {
             switch RecipientOptions.read(ParameterScanner(line: line, position: path.position)) {
-            case .success(let read) where read == options || policy.sendsReports: options = read
+            case .success(let read) where read == options || policy.offersDSN: options = read
             case .success: return refused(.unknownParameter)
             case .failure(let refused): return .failure(refused)
             }

@@ -3,7 +3,7 @@ internal import Primitives
 /// EHLO, HELO and STARTTLS.
 extension ServerSession {
     /// Handles EHLO and HELO, which are allowed at any time and end an open transaction as RSET does (§4.1.4).
-    mutating func hello(_ command: ServerCommand) -> Action {
+    mutating func handleHello(_ command: ServerCommand) -> Action {
         // Accept any name from a client that may relay. EHLO comes before AUTH, so also accept any name wherever AUTH is
         // configured.
         let isLenient = policy.authentication != nil || mayRelay
@@ -11,18 +11,18 @@ extension ServerSession {
             if let word = command.singleWord, word.count <= Address.Limit.domain {
                 Array(command.line[word])
             } else {
-                isLenient ? command.anyName : nil
+                isLenient ? command.sanitizedHelloName : nil
             }
         guard let name else { return fail(.helloNeedsName) }
         endTransaction()
         let isExtended = command.verb == .ehlo
         hello = ClientHello(name: name, isExtended: isExtended)
         stage = .ready
-        return idle(isExtended ? extensions : Reply(250, text: policy.hostname))
+        return replyToIdleCommand(isExtended ? ehloReply : Reply(250, text: policy.hostname))
     }
 
     /// The reply to EHLO (§4.1.1.1). Its lines carry no enhanced codes.
-    private var extensions: Reply {
+    private var ehloReply: Reply {
         var text = policy.hostname
         text.append("\nPIPELINING\nSIZE ")
         text.append(contentsOf: String(maximumMessageSize).utf8)
@@ -34,7 +34,7 @@ extension ServerSession {
             text.append(" MAILMAX=")
             text.append(contentsOf: String(policy.maximumMessagesPerSession).utf8)
         }
-        if policy.sendsReports { text.append("\nDSN") }
+        if policy.offersDSN { text.append("\nDSN") }
         // FUTURERELEASE is only for message submission (RFC 4865 §4.2).
         if mayRelay, let hold = policy.hold {
             text.append(contentsOf: "\nFUTURERELEASE \(hold.seconds) \(hold.latest.rfc3339)".utf8)

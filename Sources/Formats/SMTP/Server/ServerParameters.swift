@@ -30,7 +30,7 @@ struct MailParameterReader {
     var scanner: ParameterScanner
     let policy: ServerPolicy
     let isTLS: Bool
-    private var seen: UInt16 = 0
+    private var seenParameterBits: UInt16 = 0
 
     init(_ scanner: ParameterScanner, _ policy: ServerPolicy, isTLS: Bool) {
         self.scanner = scanner
@@ -45,8 +45,8 @@ struct MailParameterReader {
                 guard let parameter = MailParameter.all.first(where: { scanner.isKeyword(found, $0.keyword) }),
                     isOffered(parameter)
                 else { return .unknownParameter }
-                guard seen & 1 << parameter.rawValue == 0 else { return .malformedParameter }
-                seen |= 1 << parameter.rawValue
+                guard seenParameterBits & 1 << parameter.rawValue == 0 else { return .malformedParameter }
+                seenParameterBits |= 1 << parameter.rawValue
                 if let refusal = apply(parameter, found.value, &envelope) { return refusal }
             }
             return nil
@@ -57,7 +57,7 @@ struct MailParameterReader {
 
     private func isOffered(_ parameter: MailParameter) -> Bool {
         switch parameter {
-        case .returned, .envelopeID: policy.sendsReports
+        case .returned, .envelopeID: policy.offersDSN
         case .requireTLS: isTLS && policy.offersRequireTLS
         case .holdFor, .holdUntil: policy.mayRelay && policy.hold != nil
         default: true

@@ -17,7 +17,7 @@ package struct ServerPolicy: Hashable, Sendable {
     /// Appended to addresses without a domain from clients that may relay; empty for none.
     package var domain: [UInt8] = []
     /// How to handle malformed mail from clients that may relay. Malformed mail from other clients is always rejected.
-    package var malformed = ContentCollector.Malformed.reject
+    package var malformed = ContentCollector.MalformedMailPolicy.reject
     /// Nil: AUTH is not offered.
     package var authentication: Authentication?
     /// Whether this client is a proxy that may use XCLIENT to name the real client.
@@ -26,7 +26,7 @@ package struct ServerPolicy: Hashable, Sendable {
     /// such reports to it, but no other mail.
     package var reportDomain: String?
     /// Whether DSN is offered, with which senders request delivery notifications (RFC 3461).
-    package var sendsReports = true
+    package var offersDSN = true
     /// Whether REQUIRETLS is offered inside TLS, with which senders demand verified TLS for delivery (RFC 8689).
     package var offersRequireTLS = true
     /// How long clients that may relay can postpone delivery (FUTURERELEASE, RFC 4865); nil if that is not offered.

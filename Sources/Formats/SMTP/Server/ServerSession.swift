@@ -59,25 +59,25 @@ package struct ServerSession: ~Copyable, Sendable {
     package internal(set) var override = ClientOverride()
     /// Nil until the client has logged in.
     package internal(set) var user: AuthenticatedUser?
-    package private(set) var messages = 0
+    package private(set) var acceptedMessageCount = 0
     var stage = Stage.connected
     /// The envelope of the open transaction. It is not a payload of `stage`, so that it is mutated in place.
     package internal(set) var envelope = Envelope(reversePath: nil)
     /// The client's errors since its last accepted message.
-    package private(set) var errors = 0
-    private var idleCommands = 0
+    package private(set) var errorCount = 0
+    private var idleCommandCount = 0
     /// The octets of rejected chunks since the last accepted message.
-    var skipped: UInt64 = 0
+    var skippedChunkBytes: UInt64 = 0
     /// How many more rejections in this transaction do not count as client errors: RCPT and DATA pipelined after a
     /// rejected MAIL, and recipients beyond the limit.
-    var uncountedRejections = 0
+    var uncountedRejectionsLeft = 0
     /// The client sent more input without waiting for the reply to EHLO, or to any command after HELO. It cannot have seen the
     /// offer of PIPELINING, and may be another protocol's client that an attacker has tricked into sending SMTP commands.
-    var talksEarly = false
+    var isEarlyTalker = false
     /// An index of the envelope's recipients for finding duplicates, built once a linear search would be slow.
-    var recipientIndex: Set<[UInt8]> = []
+    var recipientKeys: Set<[UInt8]> = []
     /// The number of RCPT commands in the open transaction that repeated an already accepted recipient.
-    var repeatedRecipients = 0
+    var duplicateRecipientCount = 0
     private let layout = AddressOnly()
 
     package init(policy: ServerPolicy, client: ClientInfo) {
@@ -86,7 +86,7 @@ package struct ServerSession: ~Copyable, Sendable {
     }
 
     /// Returned by `recipientRefusal` if it cannot decide yet. The session is unchanged, and the caller retries the line later.
-    package static let undecided = Reply(451, 4, 3, 0, "The recipient has not been checked yet")
+    package static let recipientCheckPending = Reply(451, 4, 3, 0, "The recipient has not been checked yet")
 
     /// The first reply, before any command (§3.1).
     package var greeting: Reply { Reply(220, text: policy.hostname + Array(" ESMTP Baton".utf8)) }
@@ -112,25 +112,25 @@ package struct ServerSession: ~Copyable, Sendable {
         reportRefusal: (Address) -> Reply? = { _ in .noSuchReportAddress }
     ) -> Action {
         assert(stage != .content && stage != .handshake && stage != .closed, "no command is expected in this stage")
-        if case .authenticating = stage { return answer(line) }
+        if case .authenticating = stage { return handleSASLResponse(line) }
         let command = ServerCommand(line)
-        if command.verb == .bdat { return chunk(command) }
-        if isFollowed, hello?.isExtended != true { talksEarly = true }
-        if let refusal = command.malformation { return fail(refusal) }
+        if command.verb == .bdat { return handleBDAT(command) }
+        if isFollowed, hello?.isExtended != true { isEarlyTalker = true }
+        if let refusal = command.malformedLineReply { return fail(refusal) }
         if hello == nil, command.verb == .http { return close(.speaksHTTP) }
         if policy.requiresTLS, !client.isTLS, !command.verb.isAllowedBeforeTLS { return fail(.startTLSFirst) }
         switch command.verb {
-        case .mail: return mail(command, refusal: mailRefusal)
-        case .rcpt: return recipient(command, refusal: recipientRefusal, reportRefusal)
-        case .data: return data(command)
-        case .ehlo, .helo: return hello(command)
+        case .mail: return handleMail(command, refusal: mailRefusal)
+        case .rcpt: return handleRecipient(command, refusal: recipientRefusal, reportRefusal)
+        case .data: return handleData(command)
+        case .ehlo, .helo: return handleHello(command)
         case .rset:
             guard !command.hasArgument else { return fail(.takesNoArgument) }
             endTransaction()
-            return idle(.resetOk, mayWait: true)
-        case .noop: return idle(.resetOk)
-        case .help: return idle(.help)
-        case .vrfy: return command.hasArgument ? idle(.cannotVerify) : fail(.needsArgument)
+            return replyToIdleCommand(.resetOk, mayWait: true)
+        case .noop: return replyToIdleCommand(.resetOk)
+        case .help: return replyToIdleCommand(.help)
+        case .vrfy: return command.hasArgument ? replyToIdleCommand(.cannotVerify) : fail(.needsArgument)
         case .quit:
             return command.hasArgument ? fail(.takesNoArgument) : close(Reply(221, 2, 0, 0, "Bye"))
         case .startTLS: return startTLS(command)
@@ -155,10 +155,10 @@ package struct ServerSession: ~Copyable, Sendable {
         stage = .ready
         endTransaction()
         if reply.isPositive {
-            messages += 1
-            errors = 0
-            idleCommands = 0
-            skipped = 0
+            acceptedMessageCount += 1
+            errorCount = 0
+            idleCommandCount = 0
+            skippedChunkBytes = 0
         }
     }
 
@@ -168,8 +168,8 @@ package struct ServerSession: ~Copyable, Sendable {
         client.tls = tls
         hello = nil
         user = nil
-        talksEarly = false
-        uncountedRejections = 0
+        isEarlyTalker = false
+        uncountedRejectionsLeft = 0
         stage = .connected
     }
 
@@ -187,21 +187,21 @@ package struct ServerSession: ~Copyable, Sendable {
 extension ServerSession {
     /// Sends a rejection that counts as a client error, and closes the session at `maximumErrors`.
     mutating func fail(_ reply: Reply) -> Action {
-        errors += 1
-        return errors >= policy.maximumErrors ? close(.tooManyErrors) : .reply(reply, mayWait: false)
+        errorCount += 1
+        return errorCount >= policy.maximumErrors ? close(.tooManyErrors) : .reply(reply, mayWait: false)
     }
 
-    /// Sends a rejection without counting it as a client error, until `uncountedRejections` is used up.
+    /// Sends a rejection without counting it as a client error, until `uncountedRejectionsLeft` is used up.
     mutating func rejectUncounted(_ reply: Reply, mayWait: Bool = true) -> Action {
-        guard uncountedRejections > 0 else { return fail(reply) }
-        uncountedRejections -= 1
+        guard uncountedRejectionsLeft > 0 else { return fail(reply) }
+        uncountedRejectionsLeft -= 1
         return .reply(reply, mayWait: mayWait)
     }
 
     /// Replies to a command that transfers no mail, such as NOOP, and closes the session at `maximumIdleCommands`.
-    mutating func idle(_ reply: Reply, mayWait: Bool = false) -> Action {
-        idleCommands += 1
-        guard idleCommands < policy.maximumIdleCommands else { return close(.tooManyIdleCommands) }
+    mutating func replyToIdleCommand(_ reply: Reply, mayWait: Bool = false) -> Action {
+        idleCommandCount += 1
+        guard idleCommandCount < policy.maximumIdleCommands else { return close(.tooManyIdleCommands) }
         return .reply(reply, mayWait: mayWait)
     }
 

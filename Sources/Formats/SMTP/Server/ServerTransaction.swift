@@ -2,19 +2,19 @@ internal import Primitives
 
 /// MAIL, RCPT and DATA (RFC 5321 §3.3).
 extension ServerSession {
-    mutating func mail(_ command: ServerCommand, refusal: (Address?) -> Reply?) -> Action {
-        if needsHello { return fail(.sayHello) }
+    mutating func handleMail(_ command: ServerCommand, refusal: (Address?) -> Reply?) -> Action {
+        if needsHello { return fail(.helloRequired) }
         if isInTransaction { return fail(.nestedMail) }
-        if talksEarly, policy.refusesEarlyTalkers { return close(.earlyTalker) }
-        if messages >= policy.maximumMessagesPerSession { return close(.tooManyMessages) }
-        uncountedRejections = policy.maximumRecipients + 1
+        if isEarlyTalker, policy.refusesEarlyTalkers { return close(.earlyTalker) }
+        if acceptedMessageCount >= policy.maximumMessagesPerSession { return close(.tooManyMessages) }
+        uncountedRejectionsLeft = policy.maximumRecipients + 1
         if policy.authentication?.isRequired == true, user == nil { return fail(.authenticationRequired) }
         switch command.parseMail(effectivePolicy, isTLS: client.isTLS) {
         case .failure(let refused):
-            return refused.isClientError ? fail(refused.reply) : idle(refused.reply, mayWait: true)
+            return refused.isClientError ? fail(refused.reply) : replyToIdleCommand(refused.reply, mayWait: true)
         case .success(let parsed):
             if let refusal = refusal(parsed.reversePath) {
-                return refusal.code == 421 ? close(refusal) : idle(refusal, mayWait: true)
+                return refusal.code == 421 ? close(refusal) : replyToIdleCommand(refusal, mayWait: true)
             }
             envelope = parsed
             // Only clients that may relay may raise the priority (RFC 6710 §4.1).
@@ -25,7 +25,7 @@ extension ServerSession {
         }
     }
 
-    mutating func recipient(
+    mutating func handleRecipient(
         _ command: ServerCommand, refusal: (Address) -> Reply?, _ reportRefusal: (Address) -> Reply?
     ) -> Action {
         guard case .transaction = stage else { return failWithoutMail() }
@@ -36,7 +36,7 @@ extension ServerSession {
         case .failure(let refused): return fail(refused.reply)
         case .success(let parsed): (address, options) = (parsed.address, parsed.options)
         }
-        if isDuplicate(address) { return repeatedRecipient() }
+        if isDuplicate(address) { return acceptDuplicateRecipient() }
         if policy.reportDomain != nil, policy.isForReports(address) || policy.isForReports(envelope) {
             // A bounce or complaint concerns one transaction, so an address in `reportDomain` must be its only recipient.
             guard envelope.recipients.isEmpty else { return rejectUncounted(.tooManyRecipients) }
@@ -53,12 +53,13 @@ extension ServerSession {
             }
             // The client cannot know the suppression list, so these rejections do not count as errors, up to a limit.
             if let refusal = refusal(address) {
-                return refusal == ServerSession.undecided ? .reply(refusal, mayWait: true) : rejectUncounted(refusal)
+                return refusal == ServerSession.recipientCheckPending
+                    ? .reply(refusal, mayWait: true) : rejectUncounted(refusal)
             }
         }
         envelope.recipients.append(address)
         envelope.options.set(options, of: envelope.recipients.count - 1)
-        if !recipientIndex.isEmpty { recipientIndex.insert(address.mailboxKey) }
+        if !recipientKeys.isEmpty { recipientKeys.insert(address.mailboxKey) }
         return .reply(.recipientOk, mayWait: true)
     }
 
@@ -68,21 +69,23 @@ extension ServerSession {
         if envelope.recipients.count < linearLimit {
             return envelope.recipients.contains { $0.isSameMailbox(as: address) }
         }
-        if recipientIndex.isEmpty { recipientIndex = Set(envelope.recipients.map(\.mailboxKey)) }
-        return recipientIndex.contains(address.mailboxKey)
+        if recipientKeys.isEmpty { recipientKeys = Set(envelope.recipients.map(\.mailboxKey)) }
+        return recipientKeys.contains(address.mailboxKey)
     }
 
     /// Accepts a duplicate RCPT. Beyond `maximumRecipients` duplicates in a transaction, each counts as an idle command.
-    private mutating func repeatedRecipient() -> Action {
-        guard repeatedRecipients < policy.maximumRecipients else { return idle(.recipientOk, mayWait: true) }
-        repeatedRecipients += 1
+    private mutating func acceptDuplicateRecipient() -> Action {
+        guard duplicateRecipientCount < policy.maximumRecipients else {
+            return replyToIdleCommand(.recipientOk, mayWait: true)
+        }
+        duplicateRecipientCount += 1
         return .reply(.recipientOk, mayWait: true)
     }
 
-    mutating func data(_ command: ServerCommand) -> Action {
+    mutating func handleData(_ command: ServerCommand) -> Action {
         guard case .transaction = stage else { return failWithoutMail(mayWait: false) }
         guard !command.hasArgument else { return fail(.takesNoArgument) }
-        guard !envelope.recipients.isEmpty else { return idle(.noRecipients) }
+        guard !envelope.recipients.isEmpty else { return replyToIdleCommand(.noRecipients) }
         if envelope.body == .binary { return fail(.binaryNeedsChunks) }
         endRecipients()
         stage = .content
@@ -107,13 +110,13 @@ extension ServerSession {
 
     /// Resets the state that is only needed while RCPT commands may follow.
     mutating func endRecipients() {
-        uncountedRejections = 0
-        repeatedRecipients = 0
-        if !recipientIndex.isEmpty { recipientIndex = [] }
+        uncountedRejectionsLeft = 0
+        duplicateRecipientCount = 0
+        if !recipientKeys.isEmpty { recipientKeys = [] }
     }
 
     mutating func failWithoutMail(mayWait: Bool = true) -> Action {
-        if case .chunks = stage { return fail(.chunksBegan) }
-        return needsHello ? fail(.sayHello) : rejectUncounted(.sayMail, mayWait: mayWait)
+        if case .chunks = stage { return fail(.bdatInProgress) }
+        return needsHello ? fail(.helloRequired) : rejectUncounted(.mailFromRequired, mayWait: mayWait)
     }
 }

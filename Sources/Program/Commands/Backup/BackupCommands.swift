@@ -39,8 +39,8 @@ private struct RestoreResult: Encodable {
     var failed = 0
 }
 
-private func file(_ arguments: Arguments) throws -> String {
-    let path = try arguments.plain(1...1, "the name of one file")[0]
+private func backupPath(_ arguments: Arguments) throws -> String {
+    let path = try arguments.positionals(1...1, "the name of one file")[0]
     guard !path.isEmpty, path != "-" else { throw UsageError("expected the name of a file; pipes are not supported") }
     return path
 }
@@ -49,35 +49,35 @@ private func file(_ arguments: Arguments) throws -> String {
 private func withErrorSuffix<Value>(_ consequence: String, _ work: () throws -> Value) throws -> Value {
     do { return try work() } catch {
         let failure = error as? CommandFailure ?? CommandFailure("\(error)")
-        throw CommandFailure("\(failure.text)\n  \(consequence)", code: failure.code)
+        throw CommandFailure("\(failure.text)\n  \(consequence)", exitStatus: failure.exitStatus)
     }
 }
 
 private func backUp(_ arguments: Arguments) async throws -> Int32 {
-    let (path, client) = (try file(arguments), try AdminClient(arguments))
+    let (path, client) = (try backupPath(arguments), try AdminClient(arguments))
     var request = BackupRequest()
     (request.queue, request.allowIncomplete) = (arguments.has("queue"), arguments.has("allow-incomplete"))
-    (request.by, request.reason) = (invoker, arguments.text("reason"))
+    (request.by, request.reason) = (operatorName, arguments.text("reason"))
     let result = try withErrorSuffix("no backup was written") {
         var run = try BackupRun(request, client, into: BackupWriter(path))
         try run.run()
         return BackupResult(file: path, bytes: try run.file.finish(run.manifest), manifest: run.manifest)
     }
     warn(of: result.manifest)
-    try arguments.output(result) {
-        Output.line("wrote \(path) (\(ByteCount(bytes: result.bytes))) from \(listed(result.manifest.nodes))")
+    try arguments.printResult(result) {
+        Output.writeLine("wrote \(path) (\(ByteCount(bytes: result.bytes))) from \(formatList(result.manifest.nodes))")
         printContents(of: result.manifest)
     }
     return 0
 }
 
 private func restore(_ arguments: Arguments) async throws -> Int32 {
-    let (path, client) = (try file(arguments), try AdminClient(arguments))
+    let (path, client) = (try backupPath(arguments), try AdminClient(arguments))
     let backup = try withErrorSuffix("nothing was restored") { try BackupReader(path) }
     warn(of: backup.manifest)
     var request = RestoreRequest(backup.manifest)
     (request.merge, request.dryRun) = (arguments.has("merge"), arguments.has("dry-run"))
-    (request.by, request.reason) = (invoker, arguments.text("reason"))
+    (request.by, request.reason) = (operatorName, arguments.text("reason"))
     let start = try client.call(Endpoints.beginRestore, request)
     var result = RestoreResult(file: path, dryRun: start.dryRun, repeated: start.repeated, manifest: backup.manifest)
     if !start.dryRun {
@@ -85,34 +85,35 @@ private func restore(_ arguments: Arguments) async throws -> Int32 {
             var run = RestoreRun(backup, client)
             try run.run()
             _ = try client.call(Endpoints.finishRestore, request)
-            (result.counts, result.failed) = (run.counts, run.failed)
+            (result.counts, result.failed) = (run.counts, run.rejectedMessageCount)
         }
     }
-    try arguments.output(result) { print(result) }
+    try arguments.printResult(result) { print(result) }
     return result.failed == 0 ? 0 : 1
 }
 
 private func warn(of manifest: BackupManifest) {
-    for gap in manifest.gaps { Output.error("warning: the backup may be incomplete: \(gap)") }
+    for gap in manifest.gaps { Output.writeError("warning: the backup may be incomplete: \(gap)") }
 }
 
 private func printContents(of manifest: BackupManifest) {
     let contents = manifest.contents
     let parts = [
-        counted(contents.suppressions, "suppression"), counted(contents.records, "cluster record"),
-        "\(counted(contents.historyDays, "day")) of history with \(counted(contents.historyRows, "recipient"))",
-        counted(contents.erasures, "erasure"), counted(contents.auditEntries, "audit entry", "audit entries"),
-        contents.messages.map { counted($0, "queued message") } ?? "without the queue",
+        countWithNoun(contents.suppressions, "suppression"), countWithNoun(contents.records, "cluster record"),
+        "\(countWithNoun(contents.historyDays, "day")) of history with \(countWithNoun(contents.historyRows, "recipient"))",
+        countWithNoun(contents.erasures, "erasure"),
+        countWithNoun(contents.auditEntries, "audit entry", "audit entries"),
+        contents.messages.map { countWithNoun($0, "queued message") } ?? "without the queue",
     ]
-    for line in wrapped(parts, lead: "  ", indent: "  ") { Output.line(line) }
+    for line in wrapped(parts, lead: "  ", indent: "  ") { Output.writeLine(line) }
 }
 
 private func print(_ result: RestoreResult) {
     let (manifest, counts) = (result.manifest, result.counts)
-    Output.line(
+    Output.writeLine(
         "\(result.dryRun ? "would restore" : "restored") the backup of \(manifest.cluster) taken \(manifest.created)")
     printContents(of: manifest)
-    guard !result.dryRun else { return Output.line("the file is intact; nothing was changed") }
+    guard !result.dryRun else { return Output.writeLine("the file is intact; nothing was changed") }
     let remarks = [
         (counts.held, "message", "queued and held"),
         (counts.heldBefore, "message", "held before the backup too, which release --uncertain leaves held"),
@@ -121,12 +122,12 @@ private func print(_ result: RestoreResult) {
         (result.failed, "message", "rejected; correct the cause and run the command again"),
         (counts.skippedRows, "history row", "skipped as older than history.retention, or for lack of disk space"),
     ]
-    for (count, noun, text) in remarks where count > 0 { Output.line("\(counted(count, noun)) \(text)") }
+    for (count, noun, text) in remarks where count > 0 { Output.writeLine("\(countWithNoun(count, noun)) \(text)") }
     if counts.held + counts.repeated > 0 {
-        Output.line("restored messages are held, because they may have been delivered since the backup")
-        Output.line("  review them: baton queue list --state held")
-        Output.line("  send them:   baton queue release --uncertain")
+        Output.writeLine("restored messages are held, because they may have been delivered since the backup")
+        Output.writeLine("  review them: baton queue list --state held")
+        Output.writeLine("  send them:   baton queue release --uncertain")
     }
-    Output.line("repeat the erasures, key removals and suppression changes that were made after the backup")
-    Output.line("before you stop a node: baton wait --for can-lose-one")
+    Output.writeLine("repeat the erasures, key removals and suppression changes that were made after the backup")
+    Output.writeLine("before you stop a node: baton wait --for can-lose-one")
 }

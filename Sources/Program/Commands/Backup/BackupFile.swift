@@ -65,7 +65,7 @@ enum BackupFile {
 final class BackupWriter {
     private let path: String
     /// Locked, so that a second backup to the same path fails.
-    private let partial: OpenFile
+    private let partialFile: OpenFile
     private var database: Database?
     private var checksum = BackupFile.Checksum()
     private var isFinished = false
@@ -78,16 +78,16 @@ final class BackupWriter {
                 throw CommandFailure("\(path) exists and is not a backup; give the name of a new file")
             }
         }
-        partial = try BackupWriter.create(path + ".partial")
+        partialFile = try BackupWriter.createPartialFile(path + ".partial")
         // A failed backup is deleted, so it needs no rollback journal.
-        database = try Database(BackupFile.sqlitePath(partial.path), .write)
+        database = try Database(BackupFile.sqlitePath(partialFile.path), .write)
         try database?.execute("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; \(BackupFile.schema) BEGIN;")
     }
 
-    deinit { if !isFinished { unlink(partial.path) } }
+    deinit { if !isFinished { unlink(partialFile.path) } }
 
     /// Creates and locks the partial file, replacing one that a killed backup left behind.
-    private static func create(_ path: String) throws -> OpenFile {
+    private static func createPartialFile(_ path: String) throws -> OpenFile {
         func lock(_ file: OpenFile) throws -> OpenFile {
             guard flock(file.descriptor, LOCK_EX | LOCK_NB) != 0 else { return file }
             guard errno == EWOULDBLOCK else { throw FileError("lock", path) }
@@ -116,12 +116,12 @@ final class BackupWriter {
             [.text(String(decoding: json, as: UTF8.self)), .text(checksum.finish(manifest: json))])
         try database?.execute("COMMIT")
         database = nil
-        try partial.synchronize()
-        guard rename(partial.path, path) == 0 else { throw FileError("rename", partial.path) }
+        try partialFile.synchronize()
+        guard rename(partialFile.path, path) == 0 else { throw FileError("rename", partialFile.path) }
         isFinished = true
         let directory = BackupFile.sqlitePath(path).split(atLast: "/")?.before ?? ""
         try synchronizeDirectory(directory + "/")
-        return try partial.size
+        return try partialFile.size
     }
 }
 

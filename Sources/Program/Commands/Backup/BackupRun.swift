@@ -8,7 +8,7 @@ internal import Primitives
 /// Copies a cluster's data into a backup, a page at a time, through one node's admin API.
 struct BackupRun {
     /// The restore sends each part in one request, so a part must be well below the request size limit.
-    private static let partBytes = 2 << 20
+    private static let maximumPartBytes = 2 << 20
     private static let recordsPerPart = 2000
     private static let auditEntriesPerPart = 500
     /// The number of history segments whose rows a node finds in one pass over its file.
@@ -17,7 +17,7 @@ struct BackupRun {
     let client: AdminClient
     let file: BackupWriter
     private(set) var manifest: BackupManifest
-    private let queueEnd: String
+    private let queueEndID: String
     private let request: BackupRequest
 
     init(_ request: BackupRequest, _ client: AdminClient, into file: BackupWriter) throws {
@@ -25,14 +25,14 @@ struct BackupRun {
         self.file = file
         self.request = request
         let start = try client.call(Endpoints.beginBackup, request)
-        (manifest, queueEnd) = (start.manifest, start.queueEnd)
+        (manifest, queueEndID) = (start.manifest, start.queueEnd)
     }
 
     /// The order matters. The history is saved after the queue, so that it covers every saved message. The store is
     /// saved after the records, because suppressions move from records to the store. Erasures are saved after the
     /// history, so that an erasure during the backup applies to the saved rows.
     mutating func run() throws {
-        if request.queue == true { manifest.contents.messages = try saveQueue(through: queueEnd) }
+        if request.queue == true { manifest.contents.messages = try saveQueue(through: queueEndID) }
         try saveRecords()
         try saveStore()
         try saveHistory()
@@ -44,19 +44,20 @@ struct BackupRun {
     /// Records why the backup is incomplete. Throws unless `--allow-incomplete` was given.
     mutating func report(gaps: [String]) throws {
         guard gaps.isEmpty || request.allowIncomplete == true else {
-            throw CommandFailure(BackupManifest.refusal(of: gaps))
+            throw CommandFailure(BackupManifest.incompleteBackupMessage(of: gaps))
         }
         for gap in gaps where !manifest.gaps.contains(gap) { manifest.gaps.append(gap) }
     }
 
     /// - Parameter node: Nil for the node that the client is connected to.
-    func page<Page>(_ source: BackupSource<Page>, of node: String?, _ query: Query<BackupParameter> = [:]) throws
+    func fetchPage<Page>(_ source: BackupSource<Page>, of node: String?, _ query: Query<BackupParameter> = [:]) throws
         -> Page
     {
-        try client.decode(bytes(source, of: node, query))
+        try client.decode(fetchPageBytes(source, of: node, query))
     }
 
-    private func bytes<Page>(_ source: BackupSource<Page>, of node: String?, _ query: Query<BackupParameter>) throws
+    private func fetchPageBytes<Page>(_ source: BackupSource<Page>, of node: String?, _ query: Query<BackupParameter>)
+        throws
         -> [UInt8]
     {
         let endpoint = source.endpoint.query(query).query(.node, node)
@@ -66,7 +67,7 @@ struct BackupRun {
     /// Saves the items as one part, or as several parts if they are too large for one.
     func save<Item: Encodable>(_ kind: BackupPartKind, day: Int? = nil, _ items: [Item]) throws {
         let body = try JSONText.bytes(items)
-        guard body.count > BackupRun.partBytes, items.count > 1 else {
+        guard body.count > BackupRun.maximumPartBytes, items.count > 1 else {
             return try file.add(BackupFile.Part(kind: kind, day: day, body: body))
         }
         try save(kind, day: day, Array(items[..<(items.count / 2)]))
@@ -80,7 +81,7 @@ struct BackupRun {
         for node in manifest.nodes {
             var next: String? = ""
             while let after = next {
-                let records: [BackupRecord] = try page(BackupSources.records, of: node, [.after: after])
+                let records: [BackupRecord] = try fetchPage(BackupSources.records, of: node, [.after: after])
                 for record in records where latest[record.key]?.time ?? .min < record.time {
                     latest[record.key] = record
                 }
@@ -99,7 +100,7 @@ struct BackupRun {
     private func saveStore() throws {
         var next: String? = ""
         while let after = next {
-            let page: BackupStorePage = try page(BackupSources.store, of: nil, [.after: after])
+            let page: BackupStorePage = try fetchPage(BackupSources.store, of: nil, [.after: after])
             if !page.entries.isEmpty { try file.add(BackupFile.Part(kind: .store, body: Array(page.entries))) }
             next = page.next
         }
@@ -110,14 +111,15 @@ struct BackupRun {
         let all = Set(days.values.joined()).sorted()
         for (index, day) in all.enumerated() {
             let inventories = try manifest.nodes.filter { days[$0]?.contains(day) == true }.map { node in
-                CopyPlan.Inventory(node: node, segments: try page(BackupSources.segments, of: node, [.day: "\(day)"]))
+                CopyPlan.Inventory(
+                    node: node, segments: try fetchPage(BackupSources.segments, of: node, [.day: "\(day)"]))
             }
             // Plan as if the backup file were another node, which needs the best copy of every segment.
             let plan = CopyPlan(
                 day: day, me: "", inventories: inventories + [CopyPlan.Inventory(node: "", segments: [:])],
                 copies: inventories.count + 1)
-            for (node, journals) in plan.wanted { try save(journals, of: day, from: node) }
-            manifest.contents.historyDays += plan.wanted.isEmpty ? 0 : 1
+            for (node, journals) in plan.journalsToCopyBySource { try save(journals, of: day, from: node) }
+            manifest.contents.historyDays += plan.journalsToCopyBySource.isEmpty ? 0 : 1
             Output.showProgress(index + 1, of: all.count)
         }
         // Check for gaps again: a history file that turned out to be damaged during the backup was read as empty.
@@ -127,7 +129,7 @@ struct BackupRun {
     private mutating func historyDays() throws -> [String: [Int]] {
         var days: [String: [Int]] = [:]
         for node in manifest.nodes {
-            let found: BackupHistoryDays = try page(BackupSources.days, of: node)
+            let found: BackupHistoryDays = try fetchPage(BackupSources.days, of: node)
             try report(gaps: found.gaps)
             days[node] = found.days
         }
@@ -142,7 +144,7 @@ struct BackupRun {
             var query: Query<BackupParameter> = [
                 .day: "\(day)", .journals: rest.prefix(BackupRun.segmentsPerPass).joined(separator: ","),
             ]
-            let totals: [SegmentTotals] = try page(BackupSources.totals, of: node, query)
+            let totals: [SegmentTotals] = try fetchPage(BackupSources.totals, of: node, query)
             guard !totals.isEmpty, rest.starts(with: totals.map(\.journal)) else {
                 throw CommandFailure(
                     "\(node) lost history of \(MailHistory.date(of: day)) during the backup; try again")
@@ -152,7 +154,7 @@ struct BackupRun {
             var next: Int64? = -1
             while let after = next {
                 query[.after] = "\(after)"
-                let body = try bytes(BackupSources.rows, of: node, query)
+                let body = try fetchPageBytes(BackupSources.rows, of: node, query)
                 let rows: SegmentRows = try client.decode(body)
                 if rows.count > 0 { try file.add(BackupFile.Part(kind: .rows, day: day, body: body)) }
                 manifest.contents.historyRows += rows.count
@@ -167,7 +169,7 @@ struct BackupRun {
         for node in manifest.nodes {
             var next: String? = ""
             while let after = next {
-                let entries: [Erasures.Entry] = try page(BackupSources.erasures, of: node, [.after: after])
+                let entries: [Erasures.Entry] = try fetchPage(BackupSources.erasures, of: node, [.after: after])
                 let new = entries.filter { saved.insert($0).inserted }
                 if !new.isEmpty { try save(.erasures, new) }
                 next = entries.last?.hash
@@ -181,7 +183,7 @@ struct BackupRun {
         for node in manifest.nodes {
             var next: String? = ""
             while let after = next {
-                let lists: [AuditedMessages] = try page(BackupSources.auditedMessages, of: node, [.after: after])
+                let lists: [AuditedMessages] = try fetchPage(BackupSources.auditedMessages, of: node, [.after: after])
                 let new = lists.filter { saved.insert($0.key).inserted }
                 if !new.isEmpty { try save(.auditedMessages, new) }
                 next = lists.last?.key

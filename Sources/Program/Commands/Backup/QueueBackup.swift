@@ -13,8 +13,8 @@ extension BackupRun {
 
     private struct Listing {
         /// The ids of the listed messages, by owning node.
-        var ids: [String: [String]] = [:]
-        var end: String
+        var idsByNode: [String: [String]] = [:]
+        var endID: String
         var journalsWithoutOwner = 0
     }
 
@@ -37,11 +37,11 @@ extension BackupRun {
         var deadline: Instant?
         while true {
             let listing = try list(after: after, through: end, except: saved)
-            end = listing.end
+            end = listing.endID
             let unread = try save(listing, &saved)
-            var gaps = unread > 0 ? ["\(counted(unread, "queued message")) cannot be read"] : []
+            var gaps = unread > 0 ? ["\(countWithNoun(unread, "queued message")) cannot be read"] : []
             if listing.journalsWithoutOwner > 0 {
-                gaps.append("no node owns \(counted(listing.journalsWithoutOwner, "journal")) with queued mail")
+                gaps.append("no node owns \(countWithNoun(listing.journalsWithoutOwner, "journal")) with queued mail")
             }
             if gaps.isEmpty || deadline.map({ Clock.instant() >= $0 }) == true {
                 try report(gaps: gaps)
@@ -54,13 +54,13 @@ extension BackupRun {
 
     private func list(after: String, through: String, except saved: Set<String>) throws -> Listing {
         let pages = try manifest.nodes.map { node -> BackupQueuePage in
-            try page(BackupSources.queue, of: node, [.after: after, .through: through])
+            try fetchPage(BackupSources.queue, of: node, [.after: after, .through: through])
         }
-        var listing = Listing(end: pages.compactMap(\.end).min() ?? through)
+        var listing = Listing(endID: pages.compactMap(\.end).min() ?? through)
         listing.journalsWithoutOwner = Set(pages.flatMap(\.held)).subtracting(pages.flatMap(\.owned)).count
         var known = saved
         for (node, page) in zip(manifest.nodes, pages) {
-            listing.ids[node] = page.ids.filter { $0 <= listing.end && known.insert($0).inserted }
+            listing.idsByNode[node] = page.ids.filter { $0 <= listing.endID && known.insert($0).inserted }
         }
         return listing
     }
@@ -68,10 +68,10 @@ extension BackupRun {
     /// Fetches and saves the listed messages. Returns how many of them their owning nodes did not return.
     private func save(_ listing: Listing, _ saved: inout Set<String>) throws -> Int {
         var unread = 0
-        for (node, ids) in listing.ids {
+        for (node, ids) in listing.idsByNode {
             var rest = ids[...]
             while !rest.isEmpty {
-                let page: BackupMessagePage = try page(
+                let page: BackupMessagePage = try fetchPage(
                     BackupSources.messages, of: node,
                     [.ids: rest.prefix(BackupRun.idsPerRequest).joined(separator: ",")])
                 if !page.messages.isEmpty { try save(.messages, page.messages) }

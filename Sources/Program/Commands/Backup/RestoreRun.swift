@@ -9,7 +9,7 @@ internal import Primitives
 struct RestoreRun {
     /// Erasures come first, because they apply to all later parts. Messages precede the rules, which could reject them.
     /// They also precede the history, because the restore omits the unfinished history rows of requeued messages.
-    private static let order: [[BackupPartKind]] = [
+    private static let partOrder: [[BackupPartKind]] = [
         [.erasures], [.messages], [.store, .records], [.rows, .totals], [.audit, .auditedMessages],
     ]
 
@@ -17,9 +17,9 @@ struct RestoreRun {
     private let file: BackupReader
     private(set) var counts = RestoreCounts()
     /// Messages that the node rejected.
-    private(set) var failed = 0
+    private(set) var rejectedMessageCount = 0
     /// The ids that the restored messages had in the backup. The queue's size limit bounds this set.
-    private var requeued: Set<ULID> = []
+    private var requeuedIDs: Set<ULID> = []
     private var daysLackingRows: Set<Int?> = []
 
     init(_ file: BackupReader, _ client: AdminClient) {
@@ -31,7 +31,7 @@ struct RestoreRun {
         let file = file
         var done = 0
         try file.forEach([.records]) { try restoreCrashes(in: $0) }
-        for kinds in RestoreRun.order {
+        for kinds in RestoreRun.partOrder {
             try file.forEach(kinds) { part in
                 try restore(part)
                 done += 1
@@ -53,9 +53,9 @@ struct RestoreRun {
     private mutating func restore(_ part: BackupFile.Part) throws {
         var request = RestorePartRequest(
             backup: file.manifest.id, kind: part.kind, day: part.day, body: Data(part.body))
-        if part.kind == .rows, !requeued.isEmpty {
+        if part.kind == .rows, !requeuedIDs.isEmpty {
             var rows = try JSONDecoder().decode(SegmentRows.self, from: request.body)
-            rows.removeUnfinished(of: requeued)
+            rows.removeUnfinished(of: requeuedIDs)
             request.body = Data(try JSONText.bytes(rows))
         }
         if part.kind == .messages {
@@ -68,10 +68,10 @@ struct RestoreRun {
         if answer.counts.skippedRows > 0 { daysLackingRows.insert(part.day) }
         for message in request.messages ?? [] {
             if let reason = answer.rejected[message.id] {
-                Output.error("\(message.id) was not restored: \(reason)")
-                failed += 1
+                Output.writeError("\(message.id) was not restored: \(reason)")
+                rejectedMessageCount += 1
             } else if let id = ULID(text: message.id) {
-                requeued.insert(id)
+                requeuedIDs.insert(id)
             }
         }
     }

@@ -8,7 +8,7 @@ func repeatingAfterTimeout<Value>(_ request: () throws -> Value) throws -> Value
     for _ in 0..<repetitions {
         let began = Clock.instant()
         do { return try request() } catch let failure as CommandFailure where Clock.instant() - began >= longWait {
-            Output.error("\(failure.text); trying again")
+            Output.writeError("\(failure.text); trying again")
         }
     }
     return try request()

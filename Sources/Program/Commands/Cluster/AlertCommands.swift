@@ -19,29 +19,29 @@ let alertCommands = [
     CommandSpec(
         ["alert", "list"], "lists the alert channels", options: AdminClient.options, examples: ["baton alert list"],
         run: list),
-    action("test", Endpoints.testAlert, "sends a sample alert to a channel"),
-    action("remove", Endpoints.removeAlert, "removes an alert channel"),
+    alertActionCommand("test", Endpoints.testAlert, "sends a sample alert to a channel"),
+    alertActionCommand("remove", Endpoints.removeAlert, "removes an alert channel"),
 ]
 
 private func add(_ arguments: Arguments) async throws -> Int32 {
     var request = AlertRequest()
-    request.name = try arguments.plain(1...1, "one name")[0]
+    request.name = try arguments.positionals(1...1, "one name")[0]
     request.url = arguments.text("url")
     request.format = arguments.text("format")
     request.from = arguments.text("from")
     request.severity = arguments.text("severity")
     request.to = arguments.texts("to")
     request.allowPrivate = arguments.has("allow-private")
-    request.by = invoker
+    request.by = operatorName
     guard arguments.has("url") != arguments.has("to") else { throw UsageError("expected either --url or --to") }
-    try AdminClient(arguments).report(Endpoints.addAlert, posting: request, arguments) { answer in
-        Output.line(printable(answer.text) + (answer.secret.map { "\nsigning secret: \($0)" } ?? ""))
+    try AdminClient(arguments).callAndPrint(Endpoints.addAlert, posting: request, arguments) { answer in
+        Output.writeLine(printable(answer.text) + (answer.secret.map { "\nsigning secret: \($0)" } ?? ""))
     }
     return 0
 }
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     return try AdminClient(arguments).show(Endpoints.alerts, arguments) { answer in
         var table = TextTable([("NAME", .left), ("FORMAT", .left), ("SEVERITY", .left), ("TARGET", .left)])
         for one in answer.channels { table.add([one.name, one.format, one.severity, one.target]) }
@@ -50,12 +50,14 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func action(_ verb: String, _ endpoint: Endpoint<Attribution, DoneAnswer>, _ summary: String) -> CommandSpec {
+private func alertActionCommand(_ verb: String, _ endpoint: Endpoint<Attribution, DoneAnswer>, _ summary: String)
+    -> CommandSpec
+{
     CommandSpec(
         ["alert", verb], summary, arguments: "NAME", options: AdminClient.options,
         examples: ["baton alert \(verb) chat"]
     ) { arguments in
-        let name = try arguments.plain(1...1, "one name")[0]
-        return try AdminClient(arguments).perform(endpoint[name], Attribution(by: invoker), arguments)
+        let name = try arguments.positionals(1...1, "one name")[0]
+        return try AdminClient(arguments).perform(endpoint[name], Attribution(by: operatorName), arguments)
     }
 }

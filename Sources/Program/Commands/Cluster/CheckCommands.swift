@@ -33,19 +33,19 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
     guard ["text", "nagios", "json", "prometheus"].contains(format) else {
         throw UsageError("--format: expected text, nagios, json or prometheus, got \(format)")
     }
-    let names = arguments.plain.isEmpty ? Checks.names : arguments.plain
+    let names = arguments.positionals.isEmpty ? Checks.names : arguments.positionals
     for name in names where !Checks.names.contains(name) {
         let hint = nearest(name, of: Checks.names).map { "; did you mean \($0)?" } ?? ""
         throw UsageError("unknown check \(name)\(hint); the checks are: \(Checks.names.joined(separator: ", "))")
     }
     var limits = Checks.Limits()
-    if let warning = try arguments.duration("warning") { limits.queueWarning = warning.inSeconds }
-    if let critical = try arguments.duration("critical") { limits.queueCritical = critical.inSeconds }
+    if let warning = try arguments.duration("warning") { limits.queueAgeWarningSeconds = warning.inSeconds }
+    if let critical = try arguments.duration("critical") { limits.queueAgeCriticalSeconds = critical.inSeconds }
     let status: StatusAnswer
     do {
         status = try AdminClient(arguments).call(Endpoints.status)
-    } catch let failure as CommandFailure where format == "nagios" && failure.code == 3 {
-        Output.line("BATON CRITICAL - \(failure.text)")
+    } catch let failure as CommandFailure where format == "nagios" && failure.exitStatus == 3 {
+        Output.writeLine("BATON CRITICAL - \(failure.text)")
         return 2
     }
     let checks = Checks(status: status, limits: limits)
@@ -78,7 +78,7 @@ enum WaitGoal: String, CaseIterable {
     case empty
 
     /// Describes why the goal is not reached yet; nil once it is.
-    func missing(_ status: StatusAnswer) -> String? {
+    func unmetReason(_ status: StatusAnswer) -> String? {
         if self != .empty, status.ready, status.version?.automatic == true {
             return
                 "the new cluster is not finalized yet; it finalizes itself once all nodes of cluster.peers have started"
@@ -88,42 +88,42 @@ enum WaitGoal: String, CaseIterable {
         case .canLoseOne:
             let copies = status.copies
             let absent = status.nodes.filter { !$0.alive || $0.state == "no answer" }.map(\.name)
-            if !absent.isEmpty { return "\(listed(absent)) \(absent.count == 1 ? "is" : "are") not responding" }
+            if !absent.isEmpty { return "\(formatList(absent)) \(absent.count == 1 ? "is" : "are") not responding" }
             let behind = status.nodes.filter { $0.storeCurrent == false }.map(\.name)
-            if !behind.isEmpty { return "the store is still being copied to \(listed(behind))" }
+            if !behind.isEmpty { return "the store is still being copied to \(formatList(behind))" }
             if copies.mayFail > 0, status.ready {
                 // Even a journal without queued mail needs a majority, to retire and to drop the mail that it has finished.
                 let exposed = status.journals.count {
                     $0.isLackingCopy && $0.copies.count { !$0.lost } == $0.copies.count / 2 + 1
                 }
-                if exposed > 0 { return "a lost copy of \(counted(exposed, "journal")) is not replaced yet" }
-                let pending = status.nodes.compactMap(StatusText.history)
+                if exposed > 0 { return "a lost copy of \(countWithNoun(exposed, "journal")) is not replaced yet" }
+                let pending = status.nodes.compactMap(StatusText.historyCopyProgress)
                 return pending.isEmpty ? nil : pending.joined(separator: "; ")
             }
             if let reason = copies.limitedBy, copies.mayFail == 0 { return "no node may fail, because \(reason)" }
             return
-                "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(counted(copies.mayFail, "node")) may fail"
+                "every message is on at least \(copies.fewest) of \(countWithNoun(copies.wanted, "disk")), and \(countWithNoun(copies.mayFail, "node")) may fail"
         case .canLoseZone:
             guard let zones = status.zones else { return "the nodes are not in several zones; set node.zone on each" }
-            return zones.mayFail ? WaitGoal.canLoseOne.missing(status) : zones.words
+            return zones.mayFail ? WaitGoal.canLoseOne.unmetReason(status) : zones.summary
         case .empty:
-            if status.queue.messages > 0 { return "\(counted(status.queue.messages, "message")) queued" }
+            if status.queue.messages > 0 { return "\(countWithNoun(status.queue.messages, "message")) queued" }
             // Other nodes have copies of an unreachable node's journals, and report their unfinished messages until one
             // of them takes over.
             let left = status.journals.filter { journal in
                 journal.state != "blind" && journal.owner.map { status.silent.contains($0) } ?? true
             }.reduce(0) { $0 + $1.unfinished }
-            if left > 0 { return "\(counted(left, "message")) in journals whose owner does not respond" }
+            if left > 0 { return "\(countWithNoun(left, "message")) in journals whose owner does not respond" }
             // Each message is on a majority of its journal's copies, so the counts above can miss one only if more than `most`
             // nodes are unreachable.
             let most = status.copies.wanted - status.copies.quorum
-            return status.silent.count <= most ? nil : "\(listed(status.silent)) did not respond"
+            return status.silent.count <= most ? nil : "\(formatList(status.silent)) did not respond"
         }
     }
 }
 
 private func wait(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     let name = arguments.text("for") ?? "ready"
     guard let goal = WaitGoal(rawValue: name) else {
         let names = WaitGoal.allCases.map(\.rawValue).joined(separator: ", ")
@@ -139,11 +139,11 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
         let asked = Clock.instant()
         do {
             let status = try client.call(Endpoints.status)
-            guard let missing = goal.missing(status) else {
+            guard let missing = goal.unmetReason(status) else {
                 return try reportWait(arguments, reached: true, "\(name): \(status.summary)", since: began)
             }
             text = missing
-        } catch let failure as CommandFailure where failure.code == 3 {
+        } catch let failure as CommandFailure where failure.exitStatus == 3 {
             text = failure.text
             isSilent = true
         }
@@ -151,7 +151,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
             let code = try reportWait(arguments, reached: false, "timed out waiting for \(name): \(text)", since: began)
             return isSilent ? 3 : code
         }
-        if text != last, isatty(STDERR_FILENO) == 1 { Output.error("waiting: \(text)") }
+        if text != last, isatty(STDERR_FILENO) == 1 { Output.writeError("waiting: \(text)") }
         last = text
         // Poll less often if responses are slow: with thousands of journals, a status is expensive for the nodes.
         usleep(UInt32(clamping: min(max(200, (Clock.instant() - asked).milliseconds), 2000) * 1000))
@@ -160,13 +160,15 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
 
 private func reportWait(_ arguments: Arguments, reached: Bool, _ text: String, since: Instant) throws -> Int32 {
     let waited = (Clock.instant() - since).inSeconds
-    try arguments.output(WaitAnswer(reached: reached, text: text, waitedSeconds: waited)) { Output.line(text) }
+    try arguments.printResult(WaitAnswer(reached: reached, text: text, waitedSeconds: waited)) {
+        Output.writeLine(text)
+    }
     return reached ? 0 : 1
 }
 
 private func doctor(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
-    let answer = try AdminClient(arguments).report(Endpoints.examination, arguments) {
+    _ = try arguments.positionals(0...0, "no arguments")
+    let answer = try AdminClient(arguments).callAndPrint(Endpoints.examination, arguments) {
         Output.write(DoctorText.text($0))
     }
     return answer.lines.contains { $0.result == .fail } ? 1 : 0

@@ -7,42 +7,42 @@ internal import Primitives
 let clusterCommands = [
     CommandSpec(
         ["nodes"], "lists the nodes, their state and which peers can reach them", options: AdminClient.options,
-        examples: ["baton nodes", "baton nodes --json | jq '.nodes[] | {name, state, seenBy}'"], run: nodes),
+        examples: ["baton nodes", "baton nodes --json | jq '.nodes[] | {name, state, seenBy}'"], run: listNodes),
     CommandSpec(
         ["leases"], "shows each journal's owner, epoch and lease time", options: AdminClient.options,
-        examples: ["baton leases"], run: leases),
+        examples: ["baton leases"], run: listLeases),
     CommandSpec(
         ["journals"], "shows the location and lag of each journal's copies",
         options: [OptionSpec("lacking", nil, "lists only journals that have too few live copies")]
             + AdminClient.options,
-        examples: ["baton journals", "baton journals --lacking"], run: journals),
+        examples: ["baton journals", "baton journals --lacking"], run: listJournals),
     CommandSpec(
         ["events"], "lists recent node, takeover and upstream events",
         options: [
             OptionSpec("follow", nil, "keeps printing new events until interrupted"),
             OptionSpec("limit", "100", "the maximum number of events to list"),
         ] + AdminClient.options,
-        examples: ["baton events --limit 20", "baton events --follow"], run: events),
+        examples: ["baton events --limit 20", "baton events --follow"], run: listEvents),
 ]
 
-private func nodes(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
-    let answer = try AdminClient(arguments).report(Endpoints.nodes, arguments) {
+private func listNodes(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.positionals(0...0, "no arguments")
+    let answer = try AdminClient(arguments).callAndPrint(Endpoints.nodes, arguments) {
         Output.write(NodesText.table($0))
     }
     return answer.nodes.allSatisfy { $0.alive && $0.state != "no answer" } ? 0 : 1
 }
 
-private func leases(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
-    let answer = try AdminClient(arguments).report(Endpoints.leases, arguments) {
+private func listLeases(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.positionals(0...0, "no arguments")
+    let answer = try AdminClient(arguments).callAndPrint(Endpoints.leases, arguments) {
         Output.write(JournalsText.leases($0) + silentNodesLine($0.silent))
     }
     return answer.leases.contains { $0.owner == nil && $0.unfinished > 0 } ? 1 : 0
 }
 
-private func journals(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+private func listJournals(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.positionals(0...0, "no arguments")
     let client = try AdminClient(arguments)
     var answer = try client.call(Endpoints.journals)
     let wanted = answer.wanted
@@ -50,19 +50,19 @@ private func journals(_ arguments: Arguments) async throws -> Int32 {
         journal.copies.count { $0.alive && !$0.lost } < max(wanted, journal.copies.count)
     }
     if arguments.has("lacking") { answer.journals = lacking }
-    try arguments.output(answer) {
+    try arguments.printResult(answer) {
         Output.write(JournalsText.table(answer.journals, wanted: wanted) + silentNodesLine(answer.silent))
     }
     return lacking.isEmpty ? 0 : 1
 }
 
-private func events(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+private func listEvents(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.positionals(0...0, "no arguments")
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     let client = try AdminClient(arguments)
     let endpoint = Endpoints.clusterEvents.query(.limit, "\(limit)")
     guard arguments.has("follow") else {
-        try client.report(endpoint, arguments, text: show)
+        try client.callAndPrint(endpoint, arguments, text: show)
         return 0
     }
     var answer = try client.call(endpoint)
@@ -75,9 +75,9 @@ private func events(_ arguments: Arguments) async throws -> Int32 {
         guard Output.staysOpen(forMilliseconds: 500) else { return 0 }
         do {
             answer = try client.call(Endpoints.clusterEvents.query(.after, answer.cursor))
-        } catch let failure as CommandFailure where failure.code == 3 {
+        } catch let failure as CommandFailure where failure.exitStatus == 3 {
             // The node may be restarting, so keep following. A restart resets its events.
-            Output.error(failure.text)
+            Output.writeError(failure.text)
             answer.events = []
             sleep(1)
         }
@@ -96,7 +96,7 @@ enum EventText {
     static func line(_ event: EventsAnswer.Event) -> String {
         let stamp = event.time.replacing("T", with: " ")
         let left = "\(stamp)  \(padded(event.node, 4))  \(padded(event.name, 13))  "
-        let parts = folded(event.text, max(20, TextTable.width - left.count))
+        let parts = wordWrapped(event.text, max(20, TextTable.width - left.count))
         return parts.enumerated().map { index, part in
             printable((index == 0 ? left : String(repeating: " ", count: left.count)) + part) + "\n"
         }.joined()

@@ -25,26 +25,26 @@ let configurationCommands = [
         ["config", "rollback"], "undoes the last config apply on all nodes", options: changeOptions,
         examples: ["baton config rollback"]
     ) { arguments in
-        _ = try arguments.plain(0...0, "no arguments")
-        return try change("rollback", ConfigurationRequest(), arguments)
+        _ = try arguments.positionals(0...0, "no arguments")
+        return try submitChange("rollback", ConfigurationRequest(), arguments)
     },
 ]
 
 private func reload(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     let client = try AdminClient(arguments, invalidConfiguration: 1).withLongTimeout
     if arguments.has("all") {
-        return try finish(client.call(Endpoints.reloadAll, ConfigurationRequest(by: invoker)), arguments)
+        return try reportResult(client.call(Endpoints.reloadAll, ConfigurationRequest(by: operatorName)), arguments)
     }
     return try client.show(Endpoints.reload, posting: Attribution(), arguments) { answer in
         let (changed, restart) = (answer.changed.joined(separator: ", "), answer.restart.joined(separator: ", "))
-        Output.line(changed.isEmpty ? "reloaded; no setting changed" : "changed: \(changed)")
-        if !restart.isEmpty { Output.line("takes effect at the next start: \(restart)") }
+        Output.writeLine(changed.isEmpty ? "reloaded; no setting changed" : "changed: \(changed)")
+        if !restart.isEmpty { Output.writeLine("takes effect at the next start: \(restart)") }
     }
 }
 
 private func apply(_ arguments: Arguments) async throws -> Int32 {
-    let path = try arguments.plain(1...1, "one configuration file")[0]
+    let path = try arguments.positionals(1...1, "one configuration file")[0]
     var request = ConfigurationRequest()
     do {
         let bytes = try readFile(path, limit: Configuration.maximumFileSize).get()
@@ -54,10 +54,10 @@ private func apply(_ arguments: Arguments) async throws -> Int32 {
     } catch {
         throw CommandFailure("\(path): \((error as? FileFailure)?.text ?? "\(error)")")
     }
-    return try change("apply", request, arguments)
+    return try submitChange("apply", request, arguments)
 }
 
-private func change(_ verb: String, _ request: ConfigurationRequest, _ arguments: Arguments) throws -> Int32 {
+private func submitChange(_ verb: String, _ request: ConfigurationRequest, _ arguments: Arguments) throws -> Int32 {
     // The node would also reject the request, but only after the secrets had crossed the network.
     guard arguments.text("node") == nil else {
         throw UsageError("config \(verb) works only over the local admin socket; run it on a node, without --node")
@@ -67,21 +67,24 @@ private func change(_ verb: String, _ request: ConfigurationRequest, _ arguments
     let asks = !arguments.has("yes") && !arguments.has("dry-run")
     if asks { try requireTerminal() }
     var request = request
-    (request.by, request.reason, request.dryRun) = (invoker, arguments.text("reason"), asks || arguments.has("dry-run"))
+    (request.by, request.reason, request.dryRun) = (
+        operatorName, arguments.text("reason"), asks || arguments.has("dry-run")
+    )
     let answer = try client.call(endpoint, request)
-    guard asks, !answer.isInvalid else { return try finish(answer, arguments) }
-    for line in differences(answer) + states(answer) { Output.error(line) }
+    guard asks, !answer.isInvalid else { return try reportResult(answer, arguments) }
+    for line in differenceLines(answer) + nodeStateLines(answer) { Output.writeError(line) }
     guard Output.confirmChange("write and reload the configuration?") else { return 1 }
     request.dryRun = false
-    return try finish(client.call(endpoint, request), arguments, showsDifference: false)
+    return try reportResult(client.call(endpoint, request), arguments, showsDifference: false)
 }
 
-private func finish(_ answer: ConfigurationAnswer, _ arguments: Arguments, showsDifference: Bool = true) throws -> Int32
+private func reportResult(_ answer: ConfigurationAnswer, _ arguments: Arguments, showsDifference: Bool = true) throws
+    -> Int32
 {
     if arguments.has("json") {
         Output.write(try JSONText.bytes(answer))
     } else {
-        for line in (showsDifference ? differences(answer) : []) + states(answer) { Output.line(line) }
+        for line in (showsDifference ? differenceLines(answer) : []) + nodeStateLines(answer) { Output.writeLine(line) }
     }
     if answer.isInvalid { throw CommandFailure("no node was changed") }
     let missed = answer.nodes.filter { $0.state == .missed }.map(\.name).joined(separator: ", ")
@@ -90,7 +93,7 @@ private func finish(_ answer: ConfigurationAnswer, _ arguments: Arguments, shows
 }
 
 /// Nodes with the same difference share a paragraph.
-private func differences(_ answer: ConfigurationAnswer) -> [String] {
+private func differenceLines(_ answer: ConfigurationAnswer) -> [String] {
     var names: [[String]: [String]] = [:]
     for node in answer.nodes {
         let lines: [String] = node.difference + node.warnings.map { "warning: \($0)" }
@@ -100,7 +103,7 @@ private func differences(_ answer: ConfigurationAnswer) -> [String] {
     return Array(paragraphs.sorted { $0[0] < $1[0] }.joined())
 }
 
-private func states(_ answer: ConfigurationAnswer) -> [String] {
+private func nodeStateLines(_ answer: ConfigurationAnswer) -> [String] {
     answer.nodes.map { node in
         let detail = node.error ?? node.changed.joined(separator: ", ")
         let restart = node.restart.isEmpty ? "" : "; needs a restart for: \(node.restart.joined(separator: ", "))"

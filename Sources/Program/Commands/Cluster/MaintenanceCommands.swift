@@ -6,7 +6,7 @@ internal import NodeServices
 internal import Primitives
 internal import Relay
 
-private let reason = OptionSpec("reason", "TEXT", "a reason to record with the change")
+private let changeReasonOption = OptionSpec("reason", "TEXT", "a reason to record with the change")
 
 let maintenanceCommands = [
     CommandSpec(
@@ -15,18 +15,19 @@ let maintenanceCommands = [
             OptionSpec("check", nil, "only reports whether the cluster can run without the node"),
             OptionSpec("no-wait", nil, "returns without waiting for the drain to finish"),
             OptionSpec("timeout", "DURATION", "replaces delivery.drainTimeout, to wait longer for busy clients"),
-            OptionSpec("yes", nil, "drains even if the cluster cannot run without the node"), reason,
+            OptionSpec("yes", nil, "drains even if the cluster cannot run without the node"), changeReasonOption,
         ] + AdminClient.options,
         examples: ["baton drain --check b", "baton drain b --reason 'new disk'", "baton drain b --timeout 10m"],
         run: drain),
     CommandSpec(
-        ["resume"], "returns a drained node to service", arguments: "[NODE]", options: [reason] + AdminClient.options,
+        ["resume"], "returns a drained node to service", arguments: "[NODE]",
+        options: [changeReasonOption] + AdminClient.options,
         examples: ["baton resume b"], run: resume),
     CommandSpec(
         ["node", "remove"], "moves the mail of nodes to the others, and then forgets them", arguments: "NODE…",
         options: [
             OptionSpec("timeout", "1h", "the maximum time to wait; run the command again to continue"),
-            OptionSpec("yes", nil, "skips the confirmation"), reason,
+            OptionSpec("yes", nil, "skips the confirmation"), changeReasonOption,
         ] + AdminClient.options,
         examples: ["baton node remove a b"], run: remove),
     CommandSpec(
@@ -43,35 +44,37 @@ let maintenanceCommands = [
 ]
 
 /// The node given as an argument, or else the responding node.
-private func subject(_ arguments: Arguments, _ client: AdminClient) throws -> String {
-    let names = try arguments.plain(0...1, "the name of one node")
+private func targetNode(_ arguments: Arguments, _ client: AdminClient) throws -> String {
+    let names = try arguments.positionals(0...1, "the name of one node")
     if let name = names.first { return name }
-    return (try client.call(Endpoints.status.local)).from
+    return (try client.call(Endpoints.status.withLocalScope)).from
 }
 
 private func drain(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.duration("timeout")
     let client = try AdminClient(arguments)
-    let node = try subject(arguments, client)
+    let node = try targetNode(arguments, client)
     if arguments.has("check") {
-        let check = try client.report(Endpoints.drainCheck[node], arguments) { Output.write(DrainText.check($0)) }
+        let check = try client.callAndPrint(Endpoints.drainCheck[node], arguments) {
+            Output.write(DrainText.safetyReport($0))
+        }
         return check.safe ? 0 : 1
     }
     let check = try client.call(Endpoints.drainCheck[node])
-    if !check.safe, !check.drained, !arguments.has("yes") { Output.error(DrainText.check(check)) }
+    if !check.safe, !check.drained, !arguments.has("yes") { Output.writeError(DrainText.safetyReport(check)) }
     if check.needsConfirmation ?? !check.safe, !check.drained, !arguments.has("yes") {
         guard isatty(STDIN_FILENO) == 1, Output.confirm("drain \(node) anyway?") else {
             throw CommandFailure("nothing was done; to drain \(node) anyway, add --yes")
         }
     }
-    let request = DrainRequest(timeout: arguments.text("timeout"), by: invoker, reason: arguments.text("reason"))
+    let request = DrainRequest(timeout: arguments.text("timeout"), by: operatorName, reason: arguments.text("reason"))
     _ = try client.perform(Endpoints.drainNode[node], request, arguments)
     guard !arguments.has("no-wait") else { return 0 }
-    return try follow(node, client, isQuiet: arguments.has("json"))
+    return try followDrain(node, client, isQuiet: arguments.has("json"))
 }
 
 /// Shows progress until the drain finishes, is cancelled, or the node goes down.
-private func follow(_ node: String, _ client: AdminClient, isQuiet: Bool) throws -> Int32 {
+private func followDrain(_ node: String, _ client: AdminClient, isQuiet: Bool) throws -> Int32 {
     var (last, wasRequested) = ("", false)
     while true {
         let check = try client.call(Endpoints.drainCheck[node])
@@ -80,7 +83,7 @@ private func follow(_ node: String, _ client: AdminClient, isQuiet: Bool) throws
         // Print only when this state changes, not for the counters, which change constantly.
         let state = check.drain.map { "\($0.awaitsBalancer) \($0.connections)" } ?? DrainText.progress(check)
         if state != last, !isQuiet {
-            for line in [DrainText.progress(check)] + DrainText.waiting(check) { Output.line(line) }
+            for line in [DrainText.progress(check)] + DrainText.waitingForLines(check) { Output.writeLine(line) }
         }
         last = state
         if check.state == "drained" || check.state == "down" { return 0 }
@@ -89,29 +92,29 @@ private func follow(_ node: String, _ client: AdminClient, isQuiet: Bool) throws
 }
 
 enum DrainText {
-    static func check(_ check: DrainCheckAnswer) -> String {
+    static func safetyReport(_ check: DrainCheckAnswer) -> String {
         var lines = [
             check.safe
-                ? "safe: \(check.node) can be drained, \(counted(check.liveNodesAfter, "node")) would remain, "
+                ? "safe: \(check.node) can be drained, \(countWithNoun(check.liveNodesAfter, "node")) would remain, "
                     + "\(check.needed) needed" : "not safe to drain \(check.node)"
         ]
-        for reason in check.reasons { lines += folded(reason, TextTable.width - 2).map { "  \($0)" } }
+        for reason in check.reasons { lines += wordWrapped(reason, TextTable.width - 2).map { "  \($0)" } }
         lines.append("current work: \(progress(check))")
-        return (lines + waiting(check)).joined(separator: "\n") + "\n"
+        return (lines + waitingForLines(check)).joined(separator: "\n") + "\n"
     }
 
     /// Lines that describe what the drain still waits for before the node hands over its journals.
-    static func waiting(_ check: DrainCheckAnswer) -> [String] {
+    static func waitingForLines(_ check: DrainCheckAnswer) -> [String] {
         guard let drain = check.drain else { return [] }
         let subjects =
             (drain.awaitsBalancer ? ["the load balancer"] : [])
-            + (drain.connections > 0 ? [counted(drain.connections, "connection")] : [])
+            + (drain.connections > 0 ? [countWithNoun(drain.connections, "connection")] : [])
         guard !subjects.isEmpty else { return [] }
         var lines = ["  waiting up to \(drain.secondsLeft) s for \(subjects.joined(separator: " and "))"]
         for client in drain.busy {
             let address = client.address.isEmpty ? "local client" : client.address
             let user = client.user.isEmpty ? "" : " (\(client.user))"
-            lines.append("    \(address)\(user) on \(client.listener), \(grouped(client.sent)) sent")
+            lines.append("    \(address)\(user) on \(client.listener), \(groupedDigits(client.sent)) sent")
         }
         if drain.connections > drain.busy.count { lines.append("    and \(drain.connections - drain.busy.count) more") }
         if drain.connections > 0 { lines.append("  to wait longer: baton drain \(check.node) --timeout DURATION") }
@@ -119,16 +122,16 @@ enum DrainText {
     }
 
     static func progress(_ check: DrainCheckAnswer) -> String {
-        "\(check.node) is \(check.state) · owns \(counted(check.journals, "journal")), "
-            + "\(counted(check.messages, "message")) · \(counted(check.clients, "client"))"
+        "\(check.node) is \(check.state) · owns \(countWithNoun(check.journals, "journal")), "
+            + "\(countWithNoun(check.messages, "message")) · \(countWithNoun(check.clients, "client"))"
     }
 }
 
 private func resume(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
-    let node = try subject(arguments, client)
-    let request = Attribution(by: invoker, reason: arguments.text("reason"))
-    return try command(client, Endpoints.resumeNode[node], request, arguments)
+    let node = try targetNode(arguments, client)
+    let request = Attribution(by: operatorName, reason: arguments.text("reason"))
+    return try performAndReport(client, Endpoints.resumeNode[node], request, arguments)
 }
 
 private func confirm(_ question: String, _ arguments: Arguments) throws {
@@ -138,21 +141,21 @@ private func confirm(_ question: String, _ arguments: Arguments) throws {
 }
 
 private func remove(_ arguments: Arguments) async throws -> Int32 {
-    let names = Set(try arguments.plain(1...64, "the names of the nodes")).sorted()
+    let names = Set(try arguments.positionals(1...64, "the names of the nodes")).sorted()
     let deadline = Clock.instant() + (try arguments.duration("timeout") ?? .hours(1))
     let client = try AdminClient(arguments)
-    try confirm("remove \(listed(names)) permanently?", arguments)
+    try confirm("remove \(formatList(names)) permanently?", arguments)
     for (index, name) in names.enumerated() {
-        var body = NodeRemovalRequest(by: invoker, reason: arguments.text("reason"))
+        var body = NodeRemovalRequest(by: operatorName, reason: arguments.text("reason"))
         body.with = Array(names[(index + 1)...])
         do {
             try remove(name, body, client, until: deadline, isQuiet: arguments.has("json"))
         } catch let answer as AbsentAnswer {
-            if !arguments.has("json") { Output.line(answer.absent) }
+            if !arguments.has("json") { Output.writeLine(answer.absent) }
         }
     }
-    try arguments.output(DoneAnswer(text: "removed \(listed(names))")) {
-        Output.line("before stopping another node: baton wait --for can-lose-one")
+    try arguments.printResult(DoneAnswer(text: "removed \(formatList(names))")) {
+        Output.writeLine("before stopping another node: baton wait --for can-lose-one")
     }
     return 0
 }
@@ -166,7 +169,7 @@ private func remove(
     var last = ""
     while true {
         let step = try client.call(Endpoints.removeNode[name], body)
-        if step.text != last, !isQuiet { Output.line(step.text) }
+        if step.text != last, !isQuiet { Output.writeLine(step.text) }
         if step.done { return }
         last = step.text
         guard Clock.instant() < deadline else {
@@ -179,21 +182,23 @@ private func remove(
 }
 
 private func forget(_ arguments: Arguments) async throws -> Int32 {
-    let node = try arguments.plain(1...1, "the name of one node")[0]
+    let node = try arguments.positionals(1...1, "the name of one node")[0]
     let client = try AdminClient(arguments)
     try confirm("remove \(node) permanently, and lose any mail that is only on its disk?", arguments)
     let request = ForgetRequest(
-        acceptLoss: arguments.has("accept-loss") ? true : nil, by: invoker, reason: arguments.text("reason"))
-    return try command(client, Endpoints.forgetNode[node], request, arguments)
+        acceptLoss: arguments.has("accept-loss") ? true : nil, by: operatorName, reason: arguments.text("reason"))
+    return try performAndReport(client, Endpoints.forgetNode[node], request, arguments)
 }
 
 private func finalize(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
-    guard let text = try arguments.plain(0...1, "a version").first else { return try showVersion(client, arguments) }
+    guard let text = try arguments.positionals(0...1, "a version").first else {
+        return try showVersion(client, arguments)
+    }
     guard let version = Int(text), version > 0 else { throw UsageError("expected a version such as 3, got \(text)") }
     try confirm("switch to version \(version)? Older binaries will no longer start on this data", arguments)
-    let request = FinalizeRequest(version: version, by: invoker, reason: arguments.text("reason"))
-    return try command(client, Endpoints.finalize, request, arguments)
+    let request = FinalizeRequest(version: version, by: operatorName, reason: arguments.text("reason"))
+    return try performAndReport(client, Endpoints.finalize, request, arguments)
 }
 
 private func showVersion(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
@@ -225,10 +230,10 @@ enum VersionText {
     }
 }
 
-private func command<Request: Encodable>(
+private func performAndReport<Request: Encodable>(
     _ client: AdminClient, _ endpoint: Endpoint<Request, DoneAnswer>, _ body: Request, _ arguments: Arguments
 ) throws -> Int32 {
-    let answer = try client.report(endpoint, posting: body, arguments) {
+    let answer = try client.callAndPrint(endpoint, posting: body, arguments) {
         Output.write($0.text + "\n" + silentNodesLine($0.silent))
     }
     return answer.done ? 0 : 1

@@ -12,12 +12,13 @@ enum NodesText {
         ])
         for node in nodes {
             let lag = node.copyLagBytes.map { ByteCount(bytes: $0).description } ?? "-"
-            let clients = node.clientConnections.map { grouped($0) } ?? "-"
+            let clients = node.clientConnections.map { groupedDigits($0) } ?? "-"
             table.add([
-                node.name, state(node), node.version ?? "-", span(node.upSeconds),
-                node.acceptedPerSecond.map(rate) ?? "-", node.sentPerSecond.map(rate) ?? "-",
-                counted(node.journals, "journal"), lag, span(node.syncP99Seconds), percentage(free(node)), clients,
-                names(node.seenBy),
+                node.name, state(node), node.version ?? "-", formatSeconds(node.upSeconds),
+                node.acceptedPerSecond.map(formatRate) ?? "-", node.sentPerSecond.map(formatRate) ?? "-",
+                countWithNoun(node.journals, "journal"), lag, formatSeconds(node.syncP99Seconds),
+                percentage(freeDiskFraction(node)), clients,
+                joinedNames(node.seenBy),
             ])
         }
         table.removeColumns(nodes.count == 1 ? ["OWNS", "COPY LAG", "SYNC p99", "SEEN BY"] : ["CLIENTS"])
@@ -31,11 +32,11 @@ enum NodesText {
             ("CLOCK", .right), ("CLIENTS", .right), ("ZONE", .left), ("ADDRESS", .left), ("DISK", .left),
         ])
         for node in answer.nodes {
-            let clock = node.name == answer.from ? "0 ms" : node.clockOffsetSeconds.map(offset) ?? "-"
+            let clock = node.name == answer.from ? "0 ms" : node.clockOffsetSeconds.map(formatClockOffset) ?? "-"
             table.add([
-                node.name, state(node), answer.nodes.count == 1 ? "-" : names(node.seenBy), node.version ?? "-",
+                node.name, state(node), answer.nodes.count == 1 ? "-" : joinedNames(node.seenBy), node.version ?? "-",
                 node.protocols.isEmpty ? "-" : node.protocols, clock,
-                node.clientConnections.map { grouped($0) } ?? "-", node.zone.isEmpty ? "-" : node.zone,
+                node.clientConnections.map { groupedDigits($0) } ?? "-", node.zone.isEmpty ? "-" : node.zone,
                 node.address.isEmpty ? "-" : node.address, String(node.disk.suffix(4)),
             ])
         }
@@ -47,33 +48,35 @@ enum NodesText {
         return "DOWN" + (node.silentSeconds.map { " \(briefDuration($0))" } ?? "")
     }
 
-    static func free(_ node: StatusAnswer.NodeAnswer) -> Double? {
+    static func freeDiskFraction(_ node: StatusAnswer.NodeAnswer) -> Double? {
         guard let free = node.diskFreeBytes, let total = node.diskTotalBytes, total > 0 else { return nil }
         return Double(free) / Double(total)
     }
 
-    private static func names(_ names: [String]) -> String { names.isEmpty ? "-" : names.joined(separator: " ") }
+    private static func joinedNames(_ names: [String]) -> String { names.isEmpty ? "-" : names.joined(separator: " ") }
 
-    private static func offset(_ seconds: Double) -> String { (seconds < 0 ? "-" : "+") + span(abs(seconds)) }
+    private static func formatClockOffset(_ seconds: Double) -> String {
+        (seconds < 0 ? "-" : "+") + formatSeconds(abs(seconds))
+    }
 }
 
 enum TakeoverText {
     /// Summarizes the takeovers of all journals that one node owned.
     static func lines(_ from: String, _ takeovers: [StatusAnswer.TakeoverAnswer], _ status: StatusAnswer) -> [String] {
         let shown = takeovers.prefix(3).map { "\($0.journal.suffix(4))/\($0.epoch)" }
-        let more = takeovers.count > 3 ? " and \(grouped(takeovers.count - 3)) more" : ""
+        let more = takeovers.count > 3 ? " and \(groupedDigits(takeovers.count - 3)) more" : ""
         let newOwners = Set(takeovers.map(\.to)).sorted()
         let messages = takeovers.reduce(0) { $0 + $1.messages }
         let first = takeovers.compactMap(\.firstDeliverySeconds).min()
-        var text = "\(shown.joined(separator: ", "))\(more), \(from) to \(listed(newOwners)): "
-        text += "\(counted(takeovers.count, "journal")), \(counted(messages, "message"))"
-        if messages > 0, status.knowsOfAllMail { text += ", none lost" }
-        if let first { text += ", first delivery after \(span(first))" }
+        var text = "\(shown.joined(separator: ", "))\(more), \(from) to \(formatList(newOwners)): "
+        text += "\(countWithNoun(takeovers.count, "journal")), \(countWithNoun(messages, "message"))"
+        if messages > 0, status.isAllMailAccountedFor { text += ", none lost" }
+        if let first { text += ", first delivery after \(formatSeconds(first))" }
         let uncertain = takeovers.reduce(0) { $0 + $1.uncertain }
-        var lines = folded(text, TextTable.width - 10)
+        var lines = wordWrapped(text, TextTable.width - 10)
         if uncertain > 0 {
             let command = status.version?.active ?? 1 >= 4 ? "find" : "queue list"
-            let were = uncertain == 1 ? "1 was" : "\(grouped(uncertain)) were"
+            let were = uncertain == 1 ? "1 was" : "\(groupedDigits(uncertain)) were"
             lines.append("\(were) in flight and may arrive twice: baton \(command) --uncertain")
         }
         return lines.enumerated().map { ($0 == 0 ? "TAKEOVER  " : "          ") + $1 }
@@ -89,8 +92,8 @@ enum JournalsText {
         ])
         for lease in answer.leases {
             table.add([
-                String(lease.journal.suffix(4)), grouped(lease.epoch), lease.owner ?? "nobody", lease.state,
-                lease.leaseSeconds.map { span($0) } ?? "-", grouped(lease.unfinished),
+                String(lease.journal.suffix(4)), groupedDigits(lease.epoch), lease.owner ?? "nobody", lease.state,
+                lease.leaseSeconds.map { formatSeconds($0) } ?? "-", groupedDigits(lease.unfinished),
                 lease.members.joined(separator: " "),
             ])
         }
@@ -106,16 +109,16 @@ enum JournalsText {
         for journal in journals {
             let live = journal.copies.count { $0.alive && !$0.lost }
             table.add([
-                String(journal.id.suffix(4)), grouped(journal.epoch), journal.owner ?? "nobody", journal.state,
-                ByteCount(bytes: journal.bytes).description, grouped(journal.unfinished),
+                String(journal.id.suffix(4)), groupedDigits(journal.epoch), journal.owner ?? "nobody", journal.state,
+                ByteCount(bytes: journal.bytes).description, groupedDigits(journal.unfinished),
                 "\(live) of \(max(wanted, journal.copies.count))",
-                journal.copies.map(place).joined(separator: " · "),
+                journal.copies.map(replicaDescription).joined(separator: " · "),
             ])
         }
         return table.text
     }
 
-    private static func place(_ copy: StatusAnswer.JournalAnswer.Copy) -> String {
+    private static func replicaDescription(_ copy: StatusAnswer.JournalAnswer.Copy) -> String {
         if copy.lost { return "\(copy.node) lost its disk" }
         let lag = copy.lagBytes.map { $0 > 0 ? " \(ByteCount(bytes: $0)) behind" : "" } ?? ""
         return copy.node + (copy.alive ? "" : " down") + lag

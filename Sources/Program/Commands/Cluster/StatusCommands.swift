@@ -15,35 +15,35 @@ let statusCommands = [
 ]
 
 private func status(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     let client = try AdminClient(arguments)
     guard arguments.has("watch") else { return try show(client, arguments) }
     while true {
         if Output.isTerminal { Output.clearScreen() }
         do {
             _ = try show(client, arguments)
-        } catch let failure as CommandFailure where failure.code == 3 {
+        } catch let failure as CommandFailure where failure.exitStatus == 3 {
             // The node may be restarting, so keep watching.
-            Output.line(failure.text)
+            Output.writeLine(failure.text)
         }
-        if !Output.isTerminal { Output.line("") }
+        if !Output.isTerminal { Output.writeLine("") }
         guard Output.staysOpen(forMilliseconds: 2000) else { return 0 }
     }
 }
 
 private func show(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
-    let answer = try client.report(Endpoints.status, arguments) { Output.write(StatusText($0).text) }
+    let answer = try client.callAndPrint(Endpoints.status, arguments) { Output.write(StatusText($0).text) }
     return answer.verdict == .healthy ? 0 : 1
 }
 
 private func explain(_ arguments: Arguments) async throws -> Int32 {
     let names = Runbook.entries.map(\.name).joined(separator: ", ")
-    guard let name = arguments.plain.first, arguments.plain.count == 1 else {
+    guard let name = arguments.positionals.first, arguments.positionals.count == 1 else {
         throw UsageError("expected the name of a problem: \(names)")
     }
     guard let entry = Runbook.entries.first(where: { $0.name == name }) else {
         throw UsageError("unknown problem \(name); the problems are: \(names)")
     }
-    try arguments.output(entry) { Output.line("\(entry.name): \(entry.title)\n\n\(entry.text)") }
+    try arguments.printResult(entry) { Output.writeLine("\(entry.name): \(entry.title)\n\n\(entry.text)") }
     return 0
 }

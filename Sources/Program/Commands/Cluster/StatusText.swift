@@ -6,22 +6,23 @@ internal import Primitives
 /// each problem.
 struct StatusText {
     let status: StatusAnswer
-    let colour: Bool
+    let usesColour: Bool
 
-    init(_ status: StatusAnswer, colour: Bool = Output.hasColour) {
+    init(_ status: StatusAnswer, usesColour: Bool = Output.hasColour) {
         self.status = status
-        self.colour = colour
+        self.usesColour = usesColour
     }
 
     var text: String {
         let blocks = [
-            [verdict], nodes + zones, queue + [recent] + flow, takeovers, history, upstreams, untested, bans, problems,
+            [verdictLine], nodeLines + zoneLines, queueSectionLines + [recentActivityLine] + mailFlowLines,
+            takeoverLines, historyCopyProgress, upstreamLines, untestedUpstreamLines, banLines, problemLines,
         ]
         return blocks.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n") + "\n"
     }
 
     /// The first line. The time is right-aligned, so that it stays in place when `--watch` redraws.
-    private var verdict: String {
+    private var verdictLine: String {
         let right = "\(status.time.dropFirst(11).prefix(8))Z from \(status.from)"
         let left = headline
         let room = TextTable.width - left.count - right.count
@@ -32,7 +33,7 @@ struct StatusText {
             case .degraded: .bad
             case .starting, .draining: .warning
             }
-        return Output.tinted(left, tone, colour: colour) + padding + right
+        return Output.coloured(left, tone, colour: usesColour) + padding + right
     }
 
     private var isStandalone: Bool { status.nodes.count == 1 && status.copies.wanted == 1 }
@@ -43,77 +44,79 @@ struct StatusText {
         return status.summary.split(bytes: " · ").dropLast(2).joined(separator: " · ")
     }
 
-    private var nodes: [String] { heading(NodesText.statusTable(status.nodes)) }
+    private var nodeLines: [String] { highlightingFirstLine(NodesText.statusTable(status.nodes)) }
 
-    private var zones: [String] {
-        status.zones.map { folded(printable("ZONES  \($0.words)"), TextTable.width) } ?? []
+    private var zoneLines: [String] {
+        status.zones.map { wordWrapped(printable("ZONES  \($0.summary)"), TextTable.width) } ?? []
     }
 
     /// A line for each node that is copying history. Omits nodes that are only comparing their history with their peers', which
     /// happens briefly after every change of the cluster.
-    private var history: [String] {
-        status.nodes.filter { $0.history?.state == .copying }.compactMap(StatusText.history)
-            .flatMap { folded(printable("HISTORY  \($0)"), TextTable.width) }
+    private var historyCopyProgress: [String] {
+        status.nodes.filter { $0.history?.state == .copying }.compactMap(StatusText.historyCopyProgress)
+            .flatMap { wordWrapped(printable("HISTORY  \($0)"), TextTable.width) }
     }
 
     /// Describes the node's progress in copying history; nil if the node has all the history that it should have.
-    static func history(_ node: StatusAnswer.NodeAnswer) -> String? {
+    static func historyCopyProgress(_ node: StatusAnswer.NodeAnswer) -> String? {
         guard let progress = node.history, progress.state != .complete else { return nil }
         let doing =
             progress.state == .comparing
             ? "comparing its history with the other nodes"
-            : "copying history: \(counted(progress.daysLeft, "day")) to go, \(grouped(progress.copiedRows)) entries so far"
+            : "copying history: \(countWithNoun(progress.daysLeft, "day")) to go, \(groupedDigits(progress.copiedRows)) entries so far"
         return "\(node.name) is \(doing)" + (progress.error.map { " (\($0))" } ?? "")
     }
 
-    private var bans: [String] {
+    private var banLines: [String] {
         guard let count = status.bans, count > 0 else { return [] }
-        return ["BANS  logins are refused from \(counted(count, "address", "addresses")): baton bans"]
+        return ["BANS  logins are refused from \(countWithNoun(count, "address", "addresses")): baton bans"]
     }
 
-    private var kept: [String] {
+    private var unconfirmedMailLines: [String] {
         guard let count = status.queue.kept else { return [] }
         let size = ByteCount(bytes: status.queue.keptBytes ?? 0)
-        return ["       also keeps \(counted(count, "delivered message")) (\(size)) until delivery is confirmed"]
+        return ["       also keeps \(countWithNoun(count, "delivered message")) (\(size)) until delivery is confirmed"]
     }
 
-    private var queue: [String] { queued + kept }
+    private var queueSectionLines: [String] { queuedMailLines + unconfirmedMailLines }
 
-    private var queued: [String] {
+    private var queuedMailLines: [String] {
         let queue = status.queue
         guard queue.messages > 0 else { return ["QUEUE  empty"] }
         var parts = [
-            "\(grouped(queue.due)) due", "\(grouped(queue.sending)) sending",
-            "\(grouped(queue.retrying)) deferred",
+            "\(groupedDigits(queue.due)) due", "\(groupedDigits(queue.sending)) sending",
+            "\(groupedDigits(queue.retrying)) deferred",
         ]
-        if queue.waitingForUpstream > 0 { parts.append("\(grouped(queue.waitingForUpstream)) waiting for upstream") }
-        if queue.held > 0 { parts.append("\(grouped(queue.held)) held") }
-        if let cancelled = queue.cancelled, cancelled > 0 { parts.append("\(grouped(cancelled)) cancelled") }
-        if queue.scheduled > 0 { parts.append("\(grouped(queue.scheduled)) scheduled") }
-        if queue.uncertain > 0 { parts.append("\(grouped(queue.uncertain)) uncertain") }
-        let lead = "QUEUE  \(counted(queue.messages, "message")), \(ByteCount(bytes: queue.bytes)): "
+        if queue.waitingForUpstream > 0 {
+            parts.append("\(groupedDigits(queue.waitingForUpstream)) waiting for upstream")
+        }
+        if queue.held > 0 { parts.append("\(groupedDigits(queue.held)) held") }
+        if let cancelled = queue.cancelled, cancelled > 0 { parts.append("\(groupedDigits(cancelled)) cancelled") }
+        if queue.scheduled > 0 { parts.append("\(groupedDigits(queue.scheduled)) scheduled") }
+        if queue.uncertain > 0 { parts.append("\(groupedDigits(queue.uncertain)) uncertain") }
+        let lead = "QUEUE  \(countWithNoun(queue.messages, "message")), \(ByteCount(bytes: queue.bytes)): "
         var lines = wrapped(parts, lead: lead, indent: "       ")
         var ages: [String] = []
-        if let due = queue.oldestDueSeconds { ages.append("oldest due \(span(due))") }
+        if let due = queue.oldestDueSeconds { ages.append("oldest due \(formatSeconds(due))") }
         if let oldest = queue.oldest {
-            var why = "\(oldest.id), \(counted(oldest.tries, "try", "tries")), \(oldest.to)"
+            var why = "\(oldest.id), \(countWithNoun(oldest.tries, "try", "tries")), \(oldest.to)"
             if !oldest.lastReply.isEmpty { why += ": \(oldest.lastReply)" }
-            let head = (ages + ["oldest \(span(oldest.ageSeconds)) ("]).joined(separator: " · ")
-            lines += folded(head + why + ")", TextTable.width - 7).map { "       " + $0 }
+            let head = (ages + ["oldest \(formatSeconds(oldest.ageSeconds)) ("]).joined(separator: " · ")
+            lines += wordWrapped(head + why + ")", TextTable.width - 7).map { "       " + $0 }
         } else if !ages.isEmpty {
             lines.append("       " + ages.joined(separator: " · "))
         }
         return lines
     }
 
-    private var recent: String {
+    private var recentActivityLine: String {
         let recent = status.recent5m
-        return "5 MIN  accepted \(grouped(recent.accepted)) · delivered \(grouped(recent.delivered)) · "
-            + "deferred \(grouped(recent.deferred)) · bounced \(grouped(recent.bounced)) · uncertain \(grouped(recent.uncertain))"
+        return "5 MIN  accepted \(groupedDigits(recent.accepted)) · delivered \(groupedDigits(recent.delivered)) · "
+            + "deferred \(groupedDigits(recent.deferred)) · bounced \(groupedDigits(recent.bounced)) · uncertain \(groupedDigits(recent.uncertain))"
     }
 
     /// The two shares behind the headline, if either is below 100 %.
-    private var flow: [String] {
+    private var mailFlowLines: [String] {
         guard let outcome = status.outcome, min(outcome.acceptedShare, outcome.inTimeShare) < 1 else { return [] }
         return [
             "1 MIN  \(percentage(outcome.acceptedShare)) of submissions accepted · "
@@ -121,15 +124,15 @@ struct StatusText {
         ]
     }
 
-    private var untested: [String] {
+    private var untestedUpstreamLines: [String] {
         let parts = status.upstreams.filter { $0.state != .disabled && $0.untested?.isEmpty == false }.map {
-            "\($0.name): \(listed($0.untested ?? []))"
+            "\($0.name): \(formatList($0.untested ?? []))"
         }
         return parts.isEmpty ? [] : wrapped(parts, lead: "UNTESTED  ", indent: "          ")
     }
 
     /// The takeovers of the last 15 minutes, with a paragraph for each former owner.
-    private var takeovers: [String] {
+    private var takeoverLines: [String] {
         let now = WallTime(rfc3339: status.time)
         let recent = status.takeovers.filter { takeover in
             guard let now, let time = WallTime(rfc3339: takeover.time) else { return true }
@@ -142,10 +145,10 @@ struct StatusText {
 
     /// The table of upstreams. It shrinks to one line if they are all healthy and there are takeovers, which need the
     /// reader's attention.
-    private var upstreams: [String] {
+    private var upstreamLines: [String] {
         let areHealthy = status.upstreams.allSatisfy { $0.state == .up || $0.state == .disabled }
-        guard areHealthy, !takeovers.isEmpty else {
-            return heading(UpstreamText.table(status.upstreams, isBrief: isStandalone))
+        guard areHealthy, !takeoverLines.isEmpty else {
+            return highlightingFirstLine(UpstreamText.table(status.upstreams, isBrief: isStandalone))
         }
         let parts = status.upstreams.map { upstream in
             "\(upstream.name) \(upstream.stateWord)\(upstream.share.map { " \(percentage($0))" } ?? "")"
@@ -153,20 +156,20 @@ struct StatusText {
         return wrapped(parts, lead: "UPSTREAM  ", indent: "          ")
     }
 
-    private var problems: [String] {
+    private var problemLines: [String] {
         guard !status.problems.isEmpty else { return ["PROBLEMS  none"] }
-        var lines = [Output.tinted("PROBLEMS  \(status.problems.count)", .heading, colour: colour)]
+        var lines = [Output.coloured("PROBLEMS  \(status.problems.count)", .heading, colour: usesColour)]
         for problem in status.problems {
             let tone: Output.Tone = problem.severity == "degraded" ? .bad : .warning
-            let head = Output.tinted(problem.name, tone, colour: colour)
-            let summary = folded(problem.summary, TextTable.width - problem.name.count - 3)
+            let head = Output.coloured(problem.name, tone, colour: usesColour)
+            let summary = wordWrapped(problem.summary, TextTable.width - problem.name.count - 3)
             lines.append(" \(head)  \(summary.first ?? "")")
             lines += summary.dropFirst().map { "   \($0)" }
             var parts = [("it says", problem.says ?? ""), ("effect ", problem.effect)]
-            parts += (problem.includes ?? []).compactMap(\.asEffect).map { ("       ", $0) }
+            parts += (problem.includes ?? []).compactMap(\.effectDescription).map { ("       ", $0) }
             parts += [("baton  ", problem.automaticAction), ("you    ", problem.remedy)]
             for (label, text) in parts where !text.isEmpty {
-                for (index, part) in folded(text, TextTable.width - 12).enumerated() {
+                for (index, part) in wordWrapped(text, TextTable.width - 12).enumerated() {
                     lines.append("   \(index == 0 ? label : "       ")  \(printable(part))")
                 }
             }
@@ -174,15 +177,15 @@ struct StatusText {
         return lines
     }
 
-    private func heading(_ lines: [String]) -> [String] {
+    private func highlightingFirstLine(_ lines: [String]) -> [String] {
         guard let first = lines.first else { return [] }
-        return [Output.tinted(first, .heading, colour: colour)] + lines.dropFirst()
+        return [Output.coloured(first, .heading, colour: usesColour)] + lines.dropFirst()
     }
 }
 
 extension ProblemAnswer {
     /// How a folded problem reads among the effects of its cause; nil if it would only repeat that, or blame another.
-    fileprivate var asEffect: String? {
+    fileprivate var effectDescription: String? {
         switch kind {
         case .deliveryStalled, .deliveryLate: "\(name): \(summary); \(effect)"
         case .submissionsDeferred, .nodeDown, .noneMayFail, .senderRejected, .bouncesDropped, .checkFailed:

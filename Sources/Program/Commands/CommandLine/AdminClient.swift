@@ -24,10 +24,10 @@ struct AdminClient: Sendable {
 
     var timeout = Duration.seconds(30)
     /// The server limits a request's line, headers and parsed parameters to 32 KiB in total.
-    private static let maximumPath = 30_000
+    private static let maximumPathLength = 30_000
 
     let target: Target
-    var ensure: Ensure?
+    var ensureTracker: EnsureMode?
 
     init(_ target: Target) { self.target = target }
 
@@ -43,19 +43,19 @@ struct AdminClient: Sendable {
         text: (Response) throws -> Void
     ) throws -> Int32 {
         let bytes = try bytes(from: endpoint, body)
-        if arguments.has("json") { arguments.output(json: bytes) } else { try text(try decode(bytes)) }
+        if arguments.has("json") { arguments.printResult(json: bytes) } else { try text(try decode(bytes)) }
         return 0
     }
 
     /// Like `show`, but decodes the response even with `--json`, and returns it for the exit status.
     @discardableResult
-    func report<Request: Encodable, Response: Decodable>(
+    func callAndPrint<Request: Encodable, Response: Decodable>(
         _ endpoint: Endpoint<Request, Response>, posting body: Request? = nil, _ arguments: Arguments,
         text: (Response) -> Void
     ) throws -> Response {
         let bytes = try bytes(from: endpoint, body)
         let response: Response = try decode(bytes)
-        if arguments.has("json") { arguments.output(json: bytes) } else { text(response) }
+        if arguments.has("json") { arguments.printResult(json: bytes) } else { text(response) }
         return response
     }
 
@@ -63,7 +63,7 @@ struct AdminClient: Sendable {
     func perform<Request: Encodable>(_ endpoint: Endpoint<Request, DoneAnswer>, _ body: Request, _ arguments: Arguments)
         throws -> Int32
     {
-        try report(endpoint, posting: body, arguments) { Output.line($0.text) }.done ? 0 : 1
+        try callAndPrint(endpoint, posting: body, arguments) { Output.writeLine($0.text) }.done ? 0 : 1
     }
 
     /// Calls an endpoint with a body that is already encoded.
@@ -82,22 +82,23 @@ struct AdminClient: Sendable {
         do {
             return try JSONDecoder().decode(Answer.self, from: Data(bytes))
         } catch {
-            throw CommandFailure("\(name) sent a response that this version of baton cannot read")
+            throw CommandFailure("\(targetDescription) sent a response that this version of baton cannot read")
         }
     }
 
     /// Returns the body of a 2xx response. Any other response is thrown with the node's error text.
     private func send(_ method: String, _ relativeURL: String, body: [UInt8]) throws -> [UInt8] {
-        let ensure = method == "POST" ? ensure : nil
-        let path = (ensure == nil ? Endpoints.prefix : Ensure.prefix) + relativeURL
+        let ensure = method == "POST" ? ensureTracker : nil
+        let path = (ensure == nil ? Endpoints.prefix : EnsureMode.prefix) + relativeURL
         // Reject an empty path segment: the server would skip it, and match a different route.
         guard
             !path.prefix(while: { $0 != "?" }).split(separator: "/", omittingEmptySubsequences: false).dropFirst()
                 .contains("")
         else { throw UsageError("expected a name or id, got an empty argument") }
-        guard path.utf8.count <= AdminClient.maximumPath else {
+        guard path.utf8.count <= AdminClient.maximumPathLength else {
             throw UsageError(
-                "the arguments make a URL of more than \(AdminClient.maximumPath) bytes; give fewer or shorter ones")
+                "the arguments make a URL of more than \(AdminClient.maximumPathLength) bytes; give fewer or shorter ones"
+            )
         }
         var client = HTTPClient(timeout: timeout)
         var base = "http://baton"
@@ -115,20 +116,20 @@ struct AdminClient: Sendable {
         } catch {
             let isUnknown = method == "POST" && error.kind == .other
             let advice = isUnknown ? "; the command may have taken effect, so check before you repeat it" : ""
-            throw CommandFailure(explain(error) + advice, code: 3)
+            throw CommandFailure(explain(error) + advice, exitStatus: 3)
         }
         guard (200..<300).contains(response.status) else {
             let text = (try? JSONDecoder().decode(ErrorAnswer.self, from: Data(response.body)))?.error
             throw CommandFailure(
-                text ?? "\(name) returned status \(response.status)",
-                code: [400, 401, 403].contains(response.status) ? 2 : 1)
+                text ?? "\(targetDescription) returned status \(response.status)",
+                exitStatus: [400, 401, 403].contains(response.status) ? 2 : 1)
         }
         guard let ensure else { return response.body }
         guard let result = ensure.unwrap(response.body) else { throw try decode(response.body) as AbsentAnswer }
         return result
     }
 
-    var name: String {
+    var targetDescription: String {
         switch target {
         case .unix(let path): path
         case .remote(let url, _, _): url
@@ -138,15 +139,16 @@ struct AdminClient: Sendable {
     private func explain(_ failure: HTTPClient.Failure) -> String {
         switch (target, failure.kind) {
         case (.unix, .connect(ENOENT)), (.unix, .connect(ECONNREFUSED)):
-            "no node answers at \(name): start the node, or select another with --config FILE, --data DIR or --node URL"
-        case (.unix, .connect(EACCES)): "\(name): permission denied; run the command as the node's user"
-        case (_, .connect(let code)) where code != 0: "no node answers at \(name): \(String(cString: strerror(code)))"
+            "no node answers at \(targetDescription): start the node, or select another with --config FILE, --data DIR or --node URL"
+        case (.unix, .connect(EACCES)): "\(targetDescription): permission denied; run the command as the node's user"
+        case (_, .connect(let code)) where code != 0:
+            "no node answers at \(targetDescription): \(String(cString: strerror(code)))"
         case (_, .certificate):
-            "cannot verify the certificate of \(name): \(failure.text); check the host name, and give its CA with --ca-file"
+            "cannot verify the certificate of \(targetDescription): \(failure.text); check the host name, and give its CA with --ca-file"
         case (.remote, .wrongProtocol):
-            "no node answers at \(name): \(failure.text); use the port of admin.listen, with https:// if "
+            "no node answers at \(targetDescription): \(failure.text); use the port of admin.listen, with https:// if "
                 + "admin.certificateFile is set and http:// if not"
-        default: "no node answers at \(name): \(failure.text)"
+        default: "no node answers at \(targetDescription): \(failure.text)"
         }
     }
 }

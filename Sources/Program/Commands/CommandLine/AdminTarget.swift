@@ -9,7 +9,7 @@ extension AdminClient {
     ///
     /// - Parameter invalidConfiguration: The exit status if the file of `--config` has errors.
     init(_ arguments: Arguments, invalidConfiguration: Int32 = 2) throws {
-        ensure = arguments.ensure
+        ensureTracker = arguments.ensureTracker
         if let url = arguments.text("node") {
             target = try AdminClient.remote(
                 url, tokenFile: arguments.text("token-file"), caFile: arguments.text("ca-file"))
@@ -21,7 +21,7 @@ extension AdminClient {
             let reading = Configuration.load(path: path, readsNamedFiles: false)
             guard let configuration = reading.configuration else {
                 throw CommandFailure(
-                    reading.errors.map { "\(path): \($0)" }.joined(separator: "\n"), code: invalidConfiguration)
+                    reading.errors.map { "\(path): \($0)" }.joined(separator: "\n"), exitStatus: invalidConfiguration)
             }
             target = .unix(configuration.adminSocketPath)
         } else {

@@ -8,32 +8,32 @@ struct OptionSpec: Equatable, Sendable {
     /// The option's name without the leading dashes.
     var name: String
     /// The placeholder for the option's value in the help; nil for a flag.
-    var value: String?
+    var valuePlaceholder: String?
     var help: String
 
     init(_ name: String, _ value: String? = nil, _ help: String) {
         self.name = name
-        self.value = value
+        self.valuePlaceholder = value
         self.help = help
     }
 
     /// The option as the help shows it, such as `--limit 100`.
-    var usage: String { "--\(name)" + (value.map { " \($0)" } ?? "") }
+    var usage: String { "--\(name)" + (valuePlaceholder.map { " \($0)" } ?? "") }
 }
 
 /// A command's parsed arguments: `--name value`, `--name=value`, `--flag` and positional ones; `--` ends the options.
 struct Arguments: Sendable {
     private var values: [String: [String]] = [:]
-    private(set) var plain: [String] = []
+    private(set) var positionals: [String] = []
     /// Tracks whether any request of the command has changed something; nil without `--ensure`.
-    private(set) var ensure: Ensure?
+    private(set) var ensureTracker: EnsureMode?
 
     init(_ words: some Collection<String>, _ options: [OptionSpec]) throws(UsageError) {
         var rest = Array(words)[...]
         var takesOptions = true
         while let word = rest.popFirst() {
             guard takesOptions, word.hasPrefix("-"), word != "-" else {
-                plain.append(word)
+                positionals.append(word)
                 continue
             }
             if word == "--" {
@@ -46,17 +46,17 @@ struct Arguments: Sendable {
                 let hint = nearest(name, of: options.map(\.name)).map { "; did you mean --\($0)?" } ?? ""
                 throw UsageError("unknown option \(word)\(hint)")
             }
-            if option.value == nil {
+            if option.valuePlaceholder == nil {
                 guard parts.count == 1 else { throw UsageError("--\(name) takes no value") }
                 values[name, default: []].append("")
             } else {
                 guard let value = parts.count == 2 ? parts[1] : rest.popFirst() else {
-                    throw UsageError("--\(name) needs a value: \(option.value ?? "")")
+                    throw UsageError("--\(name) needs a value: \(option.valuePlaceholder ?? "")")
                 }
                 values[name, default: []].append(value)
             }
         }
-        if has("ensure") { ensure = Ensure() }
+        if has("ensure") { ensureTracker = EnsureMode() }
     }
 
     func has(_ name: String) -> Bool { values[name] != nil }
@@ -93,18 +93,18 @@ struct Arguments: Sendable {
     }
 
     /// Prints a command's result: as JSON with `--json`, otherwise through `text`.
-    func output(_ result: some Encodable, text: () throws -> Void) throws {
-        if has("json") { output(json: try JSONText.bytes(result)) } else { try text() }
+    func printResult(_ result: some Encodable, text: () throws -> Void) throws {
+        if has("json") { printResult(json: try JSONText.bytes(result)) } else { try text() }
     }
 
-    func output(json: [UInt8]) { Output.write(ensure?.wrap(json) ?? json) }
+    func printResult(json: [UInt8]) { Output.write(ensureTracker?.wrap(json) ?? json) }
 
     /// Returns the positional arguments; throws if their number is outside `range`.
-    func plain(_ range: ClosedRange<Int>, _ expectation: String) throws(UsageError) -> [String] {
-        guard range.contains(plain.count) else {
-            let got = plain.isEmpty ? "nothing" : plain.joined(separator: " ")
+    func positionals(_ range: ClosedRange<Int>, _ expectation: String) throws(UsageError) -> [String] {
+        guard range.contains(positionals.count) else {
+            let got = positionals.isEmpty ? "nothing" : positionals.joined(separator: " ")
             throw UsageError("expected \(expectation), got \(got)")
         }
-        return plain
+        return positionals
     }
 }

@@ -17,7 +17,7 @@ struct CommandSpec: Sendable {
     enum Action {
         case parsed(@Sendable (Arguments) async throws -> Int32)
         /// The command receives the unparsed words, parses its own options and prints its own help.
-        case words(@Sendable ([String]) async -> Int32)
+        case unparsed(@Sendable ([String]) async -> Int32)
         case serve
     }
 
@@ -42,7 +42,7 @@ extension CommandSpec {
 
     init(_ path: [String], _ summary: String, examples: [String], words: @escaping @Sendable ([String]) async -> Int32)
     {
-        self.init(path: path, summary: summary, examples: examples, action: .words(words))
+        self.init(path: path, summary: summary, examples: examples, action: .unparsed(words))
     }
 }
 
@@ -63,7 +63,7 @@ package enum Baton {
     /// Runs the command line that follows the program's name, and returns the exit status.
     package static func run(_ words: [String], serve: Serve) async -> Int32 {
         guard let first = words.first, first != "--help", first != "-h", first != "help" || words.count > 1 else {
-            Output.write(Output.isTerminal ? Help.screen : Help.overview)
+            Output.write(Output.isTerminal ? Help.terminalOverview : Help.overview)
             return words.isEmpty ? 2 : 0
         }
         if first == "--version" { return await run(["version"], serve: serve) }
@@ -76,7 +76,7 @@ package enum Baton {
         let matching = commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
         guard let command = matching else { return reportUnknownCommand(words) }
         let rest = Array(words.dropFirst(command.path.count))
-        if case .words(let run) = command.action { return await run(rest) }
+        if case .unparsed(let run) = command.action { return await run(rest) }
         if rest.prefix(while: { $0 != "--" }).contains(where: { $0 == "--help" || $0 == "-h" }) {
             Output.write(Help.text(of: command))
             return 0
@@ -89,16 +89,16 @@ package enum Baton {
         do {
             let arguments = try Arguments(rest, command.options)
             if case .parsed(let run) = command.action { return try await run(arguments) }
-            _ = try arguments.plain(0...0, "no arguments")
+            _ = try arguments.positionals(0...0, "no arguments")
             return try await serve(arguments.text("config") ?? DefaultConfiguration.require(or: "--config FILE"))
         } catch let error as UsageError {
-            Output.error("\(name): \(error.text)\n  see: \(name) --help")
+            Output.writeError("\(name): \(error.text)\n  see: \(name) --help")
             return 2
         } catch let error as CommandFailure {
-            Output.error("\(name): \(error.text)")
-            return error.code
+            Output.writeError("\(name): \(error.text)")
+            return error.exitStatus
         } catch {
-            Output.error("\(name): \(error)")
+            Output.writeError("\(name): \(error)")
             return 1
         }
     }
@@ -113,15 +113,15 @@ package enum Baton {
                     + CommandAliases.verbs(of: words[0]).map(\.verb)
                 let hint =
                     nearest(words[1], of: known).map { "; did you mean \($0)?" }
-                    ?? "; the commands are \(listed(known))"
-                Output.error("baton \(words[0]): unknown command \(words[1])\(hint)")
+                    ?? "; the commands are \(formatList(known))"
+                Output.writeError("baton \(words[0]): unknown command \(words[1])\(hint)")
                 return 2
             }
             Output.write(Help.list(of: group) + Help.aliases(of: words[0]))
             return words.contains("--help") || words.contains("-h") ? 0 : 2
         }
         let hint = nearest(words[0], of: commands.map { $0.path[0] }).map { "; did you mean \($0)?" } ?? ""
-        Output.error("baton: unknown command \(words[0])\(hint)\n  see: baton --help")
+        Output.writeError("baton: unknown command \(words[0])\(hint)\n  see: baton --help")
         return 2
     }
 }

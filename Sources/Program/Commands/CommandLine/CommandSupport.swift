@@ -6,7 +6,7 @@ package import Logging
 extension Output {
     /// Writes to standard error. If standard error is systemd's journal, `level` sets the priority of the entry.
     package static func error(_ text: String, level: LogWriter.Level) {
-        error(text, priority: "\(SystemdJournal.prefix(for: level))")
+        writeError(text, priority: "\(SystemdJournal.prefix(for: level))")
     }
 
     /// Sleeps between two updates. Returns false as soon as the reader of standard output, such as `head`, has gone.
@@ -19,7 +19,7 @@ extension Output {
     /// Like `confirm`, but prints "nothing was done" if the operator declines.
     static func confirmChange(_ question: String) -> Bool {
         if confirm(question) { return true }
-        error("nothing was done")
+        writeError("nothing was done")
         return false
     }
 }

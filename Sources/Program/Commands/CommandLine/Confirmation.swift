@@ -27,14 +27,15 @@ extension CommandSpec {
         }
         command.action = .parsed { arguments in
             guard needsConfirmation(arguments) else { return try await run(arguments) }
-            let question = "permanently \(destruction) \(printable(subject(of: arguments.plain)))?"
+            let question = "permanently \(destruction) \(printable(subject(of: arguments.positionals)))?"
             return Output.confirmChange(question) ? try await run(arguments) : 1
         }
         return command
     }
 
     private func needsConfirmation(_ arguments: Arguments) -> Bool {
-        guard arguments.isInteractive, !arguments.plain.isEmpty, !arguments.has("dry-run"), !arguments.has("ensure")
+        guard arguments.isInteractive, !arguments.positionals.isEmpty, !arguments.has("dry-run"),
+            !arguments.has("ensure")
         else { return false }
         // Other cancellations can be undone.
         return name != "queue cancel" || arguments.has("now") || arguments.text("state") == "unconfirmed"
@@ -42,6 +43,6 @@ extension CommandSpec {
 
     private func subject(of words: [String]) -> String {
         let beginsWithList = ["list", "segment"].contains(path[0]) && words.count > 1
-        return beginsWithList ? "\(words[0]): \(listed(Array(words.dropFirst())))" : listed(words)
+        return beginsWithList ? "\(words[0]): \(formatList(Array(words.dropFirst())))" : formatList(words)
     }
 }

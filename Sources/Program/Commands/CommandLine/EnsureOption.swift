@@ -1,26 +1,26 @@
 internal import NodeServices
 
 extension CommandSpec {
-    private static let ensuredVerbs = ["add", "import", "title", "remove", "delete", "lift", "forget"]
+    private static let verbsSupportingEnsure = ["add", "import", "title", "remove", "delete", "lift", "forget"]
     /// These commands add or remove a rule only when `--to-domain` is given.
-    private static let destinationRules = ["queue hold", "queue release", "queue redirect"]
+    private static let destinationRuleCommands = ["queue hold", "queue release", "queue redirect"]
 
     /// Adds `--ensure`, the idempotent form for scripts, to a command that adds or removes something other than mail.
     var withEnsureOption: CommandSpec {
         guard case .parsed(let run) = action, name != "journal import",
-            Self.ensuredVerbs.contains(path.last ?? "")
-                || (Self.destinationRules + ["queue suspend", "queue resume"]).contains(name)
+            Self.verbsSupportingEnsure.contains(path.last ?? "")
+                || (Self.destinationRuleCommands + ["queue suspend", "queue resume"]).contains(name)
         else { return self }
         var command = self
         command.options.insert(
             OptionSpec("ensure", nil, "for scripts: safe to repeat, and says whether anything changed"),
             at: options.firstIndex(where: AdminClient.options.contains) ?? options.endIndex)
         command.action = .parsed { arguments in
-            guard let ensure = arguments.ensure else { return try await run(arguments) }
+            guard let ensure = arguments.ensureTracker else { return try await run(arguments) }
             if let other = ["dry-run", "new-password", "new-secret"].first(where: arguments.has) {
                 throw UsageError("--ensure and --\(other) exclude each other")
             }
-            guard arguments.has("to-domain") || !Self.destinationRules.contains(name) else {
+            guard arguments.has("to-domain") || !Self.destinationRuleCommands.contains(name) else {
                 throw UsageError("--ensure requires --to-domain")
             }
             var status: Int32 = 0
@@ -28,7 +28,7 @@ extension CommandSpec {
                 if arguments.has("json") {
                     Output.write(try JSONText.bytes(answer))
                 } else {
-                    Output.line(answer.absent)
+                    Output.writeLine(answer.absent)
                 }
             }
             // Print to standard error, because a script may save standard output as the new secret.

@@ -1,22 +1,22 @@
 /// The text of `--help` and `completions bash`, generated from the table of commands.
 enum Help {
     /// What the operator of a relay needs. The help begins with these commands.
-    private static let everydayNames = [
+    private static let commonCommandNames = [
         "setup", "doctor", "status", "explain", "find", "trace", "queue list", "queue retry", "upstreams list",
         "report", "user add", "config apply",
     ]
 
-    private static var everydayCommands: [CommandSpec] {
-        everydayNames.compactMap { name in Baton.commands.first { $0.name == name } }
+    private static var commonCommands: [CommandSpec] {
+        commonCommandNames.compactMap { name in Baton.commands.first { $0.name == name } }
     }
 
     /// `baton --help` on a terminal: the everyday commands and the groups, in at most 24 lines of 80 columns.
-    static var screen: String {
-        let width = everydayNames.map(\.count).max() ?? 0
-        let commands = everydayCommands.map {
+    static var terminalOverview: String {
+        let width = commonCommandNames.map(\.count).max() ?? 0
+        let commands = commonCommands.map {
             "  \($0.name)\(String(repeating: " ", count: width - $0.name.count))  \($0.summary)"
         }
-        let groups = folded("All commands, by group: " + HelpPage.groups.map(\.name).joined(separator: ", "), 80)
+        let groups = wordWrapped("All commands, by group: " + HelpPage.groups.map(\.name).joined(separator: ", "), 80)
         return """
             baton: a highly available SMTP relay
 
@@ -38,8 +38,8 @@ enum Help {
         """
         baton: a highly available SMTP relay
 
-        \(list(of: everydayCommands))
-        \(list(of: Baton.commands.filter { !everydayNames.contains($0.name) }))
+        \(list(of: commonCommands))
+        \(list(of: Baton.commands.filter { !commonCommandNames.contains($0.name) }))
         Run baton COMMAND --help for options and examples. Commands that show data accept --json.
         Exit status: 0 success · 1 failure or problem found · 2 usage error · 3 no node responded
 

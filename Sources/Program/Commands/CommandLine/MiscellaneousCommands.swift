@@ -28,9 +28,9 @@ let miscellaneousCommands = [
         ["version"], "prints the version", options: [OptionSpec("json", nil, "prints JSON: {version}")],
         examples: ["baton version"]
     ) { arguments in
-        _ = try arguments.plain(0...0, "no arguments")
+        _ = try arguments.positionals(0...0, "no arguments")
         let version = BatonVersion.current
-        Output.line(arguments.has("json") ? "{\"version\":\"\(version)\"}" : "baton \(version)\(build)")
+        Output.writeLine(arguments.has("json") ? "{\"version\":\"\(version)\"}" : "baton \(version)\(build)")
         return 0
     },
 ]
@@ -59,7 +59,7 @@ enum ConfigurationCheckText {
         var warnings: [Item]
     }
 
-    static func json(_ reading: Configuration.Reading) throws -> [UInt8] {
+    static func json(_ reading: Configuration.LoadResult) throws -> [UInt8] {
         let answer = Answer(
             errors: reading.errors.map(Answer.Item.init), warnings: reading.warnings.map(Answer.Item.init))
         return try JSONText.bytes(answer)

@@ -22,10 +22,10 @@ func readSecret(_ name: String, interceptRepeat: Bool = false) throws(CommandFai
     silent.c_lflag &= ~tcflag_t(ECHO)
     tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent)
     defer { tcsetattr(STDIN_FILENO, TCSAFLUSH, &terminal) }
-    Output.error("Enter the \(name): ")
+    Output.writeError("Enter the \(name): ")
     let secret = try line()
     guard interceptRepeat else { return secret }
-    Output.error("Repeat the \(name): ")
+    Output.writeError("Repeat the \(name): ")
     guard try line() == secret else { throw CommandFailure("the \(name)s do not match") }
     return secret
 }

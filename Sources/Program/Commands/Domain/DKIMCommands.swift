@@ -19,7 +19,7 @@ let dkimCommands = [
 ]
 
 private func keygen(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     func needed(_ name: String, _ example: String) throws -> String {
         guard let text = arguments.text(name), !text.isEmpty else {
             throw UsageError("--\(name) is missing; for example: --\(name) \(example)")

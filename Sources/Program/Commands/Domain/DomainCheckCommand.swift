@@ -22,7 +22,7 @@ let domainCheckCommands = [
 ]
 
 private func checkDomain(_ arguments: Arguments) async throws -> Int32 {
-    let name = try arguments.plain(1...1, "one domain")[0]
+    let name = try arguments.positionals(1...1, "one domain")[0]
     guard let domain = asciiDomain(name), isDomainName(domain), domain.contains(".") else {
         throw UsageError("expected a domain such as example.net, got \(name)")
     }
@@ -34,8 +34,8 @@ private func checkDomain(_ arguments: Arguments) async throws -> Int32 {
         }
         settings.servers = [server]
     }
-    let sending = try AdminClient(arguments).call(Endpoints.sending.query(.domain, domain))
-    let answer = try await DNSResolver.temporary(settings) { resolver, _ in
+    let sending = try AdminClient(arguments).call(Endpoints.sendingSetup.query(.domain, domain))
+    let answer = try await DNSResolver.withTemporaryResolver(settings) { resolver, _ in
         let worker = WorkThread("mta-sts")
         defer { worker.stop() }
         var check = DomainCheck(

@@ -31,20 +31,20 @@ let domainCommands = [
     CommandSpec(
         ["domain", "activate"], "signs with a new key without waiting for its DNS record", arguments: "DOMAIN",
         options: AdminClient.options, examples: ["baton domain activate example.com"],
-        run: { try change(Endpoints.activateDomain, $0) }),
+        run: { try performDomainAction(Endpoints.activateDomain, $0) }),
     CommandSpec(
         ["domain", "remove"], "deletes a domain's DKIM keys on all nodes", arguments: "DOMAIN",
         options: AdminClient.options, examples: ["baton domain remove example.com"],
-        run: { try change(Endpoints.removeDomain, $0) }),
+        run: { try performDomainAction(Endpoints.removeDomain, $0) }),
 ]
 
 private func addDomain(_ arguments: Arguments) async throws -> Int32 {
     var request = try domainRequest(arguments)
-    request.name = try arguments.plain(1...1, "one domain")[0]
+    request.name = try arguments.positionals(1...1, "one domain")[0]
     let client = try AdminClient(arguments)
     return try client.show(Endpoints.addDomain, posting: request, arguments) { domain in
         printNewKey(of: domain)
-        let sending = try client.call(Endpoints.sending.local.query(.domain, domain.name))
+        let sending = try client.call(Endpoints.sendingSetup.withLocalScope.query(.domain, domain.name))
         let terms = sending.nodes.flatMap(\.upstreams).map(\.spfTerms)
         var records = [ZoneRecord.monitoringPolicy(for: domain.name)]
         if !terms.isEmpty, !terms.contains([]) {
@@ -69,17 +69,18 @@ private func rotateDomain(_ arguments: Arguments) async throws -> Int32 {
         text: printNewKey)
 }
 
-private func change(_ endpoint: Endpoint<Attribution, DoneAnswer>, _ arguments: Arguments) throws -> Int32 {
-    try AdminClient(arguments).perform(endpoint[domainName(arguments)], Attribution(by: invoker), arguments)
+private func performDomainAction(_ endpoint: Endpoint<Attribution, DoneAnswer>, _ arguments: Arguments) throws -> Int32
+{
+    try AdminClient(arguments).perform(endpoint[domainName(arguments)], Attribution(by: operatorName), arguments)
 }
 
 private func domainName(_ arguments: Arguments) throws -> String {
-    try arguments.plain(1...1, "one domain")[0]
+    try arguments.positionals(1...1, "one domain")[0]
 }
 
 private func domainRequest(_ arguments: Arguments) throws -> DomainRequest {
     var request = DomainRequest()
-    (request.selector, request.by) = (arguments.text("selector"), invoker)
+    (request.selector, request.by) = (arguments.text("selector"), operatorName)
     if arguments.has("subdomains") { request.subdomains = true }
     guard let path = arguments.text("key-file") else { return request }
     guard request.selector != nil else {
@@ -97,7 +98,8 @@ private func domainRequest(_ arguments: Arguments) throws -> DomainRequest {
 
 private func printNewKey(of domain: DomainsAnswer.Domain) {
     guard let key = domain.keys.first else { return }
-    Output.line("Publish this DNS record. Baton signs with the key \(key.selector) as soon as it finds the record.")
+    Output.writeLine(
+        "Publish this DNS record. Baton signs with the key \(key.selector) as soon as it finds the record.")
     printRecord(of: key)
 }
 
@@ -106,7 +108,7 @@ private func printRecord(of key: DomainsAnswer.Key) {
 }
 
 private func listDomains(_ arguments: Arguments) async throws -> Int32 {
-    let name = try arguments.plain(0...1, "at most one domain").first
+    let name = try arguments.positionals(0...1, "at most one domain").first
     var answer = try AdminClient(arguments).call(Endpoints.domains)
     if let name {
         answer.domains.removeAll { $0.name != asciiDomain(name) }
@@ -115,7 +117,7 @@ private func listDomains(_ arguments: Arguments) async throws -> Int32 {
     if arguments.has("json") {
         Output.write(try JSONText.bytes(answer))
     } else if answer.domains.isEmpty {
-        Output.line("no domain has a DKIM key; to create one, run: baton domain add DOMAIN")
+        Output.writeLine("no domain has a DKIM key; to create one, run: baton domain add DOMAIN")
     } else {
         var table = TextTable([
             ("DOMAIN", .left), ("SELECTOR", .left), ("SOURCE", .left), ("STATE", .left), ("DNS", .left),

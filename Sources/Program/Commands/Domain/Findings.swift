@@ -19,13 +19,14 @@ struct Finding {
             let lead = "  " + columns.joined()
             let indent = String(repeating: " ", count: 4 + lead.count)
             let tone: Output.Tone = finding.result == .pass ? .good : finding.result == .warn ? .warning : .bad
-            text += Output.tinted(finding.result.rawValue.uppercased(), tone) + lead
-            text += folded(finding.text, TextTable.width - indent.count).joined(separator: "\n" + indent) + "\n"
+            text += Output.coloured(finding.result.rawValue.uppercased(), tone) + lead
+            text += wordWrapped(finding.text, TextTable.width - indent.count).joined(separator: "\n" + indent) + "\n"
             if !finding.copyableLine.isEmpty { text += "\n  \(finding.copyableLine)\n\n" }
         }
         let failed = findings.count { $0.result == .fail }
         let warned = findings.count { $0.result == .warn }
-        let count = counted(findings.count, "check")
-        return text + "\(count): \(failed == 0 ? "none failed" : "\(failed) failed"), \(counted(warned, "warning"))\n"
+        let count = countWithNoun(findings.count, "check")
+        return text
+            + "\(count): \(failed == 0 ? "none failed" : "\(failed) failed"), \(countWithNoun(warned, "warning"))\n"
     }
 }

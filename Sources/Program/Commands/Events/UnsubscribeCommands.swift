@@ -25,15 +25,15 @@ let unsubscribeCommands = [
         ["unsubscribes", "add"], "unsubscribes addresses from a list", arguments: "ADDRESS...",
         options: changeOptions + AdminClient.options,
         examples: ["baton unsubscribes add ann@example.net --user shop --list news"]
-    ) { try change(Endpoints.addUnsubscribes, "added", $0) },
+    ) { try changeUnsubscribes(Endpoints.addUnsubscribes, "added", $0) },
     CommandSpec(
         ["unsubscribes", "remove"], "undoes unsubscribes", arguments: "ADDRESS...",
         options: changeOptions + AdminClient.options,
         examples: ["baton unsubscribes remove ann@example.net --user shop --list news"]
-    ) { try change(Endpoints.removeUnsubscribes, "removed", $0) },
+    ) { try changeUnsubscribes(Endpoints.removeUnsubscribes, "removed", $0) },
     CommandSpec(
         ["unsubscribes", "import"], "adds unsubscribes from a file", arguments: "FILE",
-        options: changeOptions + [noQuestionsOption] + importFileOptions + AdminClient.options,
+        options: changeOptions + [skipPromptsOption] + importFileOptions + AdminClient.options,
         examples: ["baton unsubscribes import sendgrid.csv --user shop --list '*'"], run: importTable),
     CommandSpec(
         ["unsubscribes", "export"], "prints the unsubscribes as CSV",
@@ -44,7 +44,7 @@ let unsubscribeCommands = [
 // MARK: Reading
 
 private func forEachPage(_ arguments: Arguments, first: Int, _ visit: (UnsubscribesAnswer) -> Int) throws {
-    _ = try arguments.plain(0...0, "options such as --user shop")
+    _ = try arguments.positionals(0...0, "options such as --user shop")
     let filters: Query<UnsubscribesParameter> = arguments.query(.user, .list, .match)
     try forEachUnsubscribePage(AdminClient(arguments), filters: filters, first: first, visit)
 }
@@ -81,9 +81,9 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
             String(entry.at?.prefix(10) ?? ""), entry.user, entry.list, entry.address, entry.origin ?? "unknown",
         ])
     }
-    try arguments.output(last) {
-        Output.line(entries.isEmpty ? "no unsubscribe matches" : table.lines.joined(separator: "\n"))
-        if last?.next != nil { Output.line("there may be more: raise --limit, or run baton unsubscribes export") }
+    try arguments.printResult(last) {
+        Output.writeLine(entries.isEmpty ? "no unsubscribe matches" : table.lines.joined(separator: "\n"))
+        if last?.next != nil { Output.writeLine("there may be more: raise --limit, or run baton unsubscribes export") }
     }
     return 0
 }
@@ -94,7 +94,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         lines += page.unsubscribes.map {
             [$0.address, $0.user, $0.list, $0.at ?? "", $0.origin ?? "unknown"].map(CSV.field).joined(separator: ",")
         }
-        Output.export(Array(lines.map { $0 + "\n" }.joined().utf8))
+        Output.writeExportData(Array(lines.map { $0 + "\n" }.joined().utf8))
         lines = []
         return 10_000
     }
@@ -123,29 +123,29 @@ private struct Summary: Encodable {
     ) throws {
         guard !rows.isEmpty else { return }
         let change = try client.call(
-            endpoint, UnsubscribesRequest(rows.map(\.entry), dryRun: dryRun, by: invoker))
+            endpoint, UnsubscribesRequest(rows.map(\.entry), dryRun: dryRun, by: operatorName))
         changed += change.changed
         unchanged += change.unchanged
         refused += change.refused.map { Refused(line: rows[$0.index].line, text: $0.text) }
     }
 
     func report(_ verb: String, withLines: Bool, _ arguments: Arguments) throws -> Int32 {
-        try arguments.output(self) {
+        try arguments.printResult(self) {
             for entry in refused.sorted(by: { $0.line < $1.line }) {
-                Output.error((withLines ? "line \(entry.line): " : "") + entry.text)
+                Output.writeError((withLines ? "line \(entry.line): " : "") + entry.text)
             }
             let counts =
-                "\(grouped(changed)) \(verb) · \(grouped(unchanged)) unchanged · \(grouped(refused.count)) skipped"
-            Output.line(dryRun ? "dry run, nothing was changed; the result would be: \(counts)" : counts)
+                "\(groupedDigits(changed)) \(verb) · \(groupedDigits(unchanged)) unchanged · \(groupedDigits(refused.count)) skipped"
+            Output.writeLine(dryRun ? "dry run, nothing was changed; the result would be: \(counts)" : counts)
         }
         return refused.isEmpty ? 0 : 1
     }
 }
 
-private func change(
+private func changeUnsubscribes(
     _ endpoint: Endpoint<UnsubscribesRequest, UnsubscribesChange>, _ outcome: String, _ arguments: Arguments
 ) throws -> Int32 {
-    let addresses = try arguments.plain(1...UnsubscribesRequest.maximumCount, "addresses")
+    let addresses = try arguments.positionals(1...UnsubscribesRequest.maximumCount, "addresses")
     guard let user = arguments.text("user"), let list = arguments.text("list") else {
         throw UsageError("expected --user and --list; --list '*' stands for all lists of the user")
     }
@@ -190,7 +190,7 @@ private func subscribers(for file: ImportFile, _ client: AdminClient, _ argument
 }
 
 private func importTable(_ arguments: Arguments) async throws -> Int32 {
-    let path = try arguments.plain(1...1, "one file, or - for standard input")[0]
+    let path = try arguments.positionals(1...1, "one file, or - for standard input")[0]
     let (file, client) = (try ImportFile(path: path, of: .unsubscribes, arguments), try AdminClient(arguments))
     for field in [ImportFile.Field.user, .list] {
         guard let value = arguments.text(field.rawValue) else {
@@ -203,7 +203,7 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
     }
     if file.lacksOptOuts, arguments.isInteractive, !arguments.has("dry-run") {
         let question =
-            "the file does not say who opted out; unsubscribe all of its \(counted(file.rowCount, "address", "addresses"))?"
+            "the file does not say who opted out; unsubscribe all of its \(countWithNoun(file.rowCount, "address", "addresses"))?"
         guard Output.confirmChange(question) else { return 1 }
     }
     var summary = Summary(dryRun: arguments.has("dry-run"), columns: file.mapping)

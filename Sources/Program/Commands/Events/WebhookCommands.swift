@@ -27,7 +27,7 @@ let webhookCommands = [
         ["webhook", "test"], "sends a sample event to a webhook", arguments: "NAME",
         options: [OptionSpec("event", "delivered", "the type of the event")] + AdminClient.options,
         examples: ["baton webhook test shop --event bounced"]
-    ) { try act(Endpoints.testWebhook, $0) },
+    ) { try performWebhookAction(Endpoints.testWebhook, $0) },
     CommandSpec(
         ["webhook", "replay"], "sends past events to a webhook again", arguments: "NAME",
         options: [
@@ -37,26 +37,26 @@ let webhookCommands = [
         examples: ["baton webhook replay shop --since 2h"]
     ) { arguments in
         guard arguments.has("since") else { throw UsageError("--since is missing, such as --since 2h") }
-        return try act(Endpoints.replayWebhook, arguments)
+        return try performWebhookAction(Endpoints.replayWebhook, arguments)
     },
     CommandSpec(
         ["webhook", "remove"], "removes a webhook and its backlog", arguments: "NAME", options: AdminClient.options,
         examples: ["baton webhook remove shop"]
-    ) { try act(Endpoints.removeWebhook, $0) },
+    ) { try performWebhookAction(Endpoints.removeWebhook, $0) },
     CommandSpec(
         ["tracking", "rotate"], "starts a new key for tracking links", options: AdminClient.options,
         examples: ["baton tracking rotate"]
     ) { arguments in
-        _ = try arguments.plain(0...0, "no arguments")
-        return try AdminClient(arguments).perform(Endpoints.rotateTrackingKey, Attribution(by: invoker), arguments)
+        _ = try arguments.positionals(0...0, "no arguments")
+        return try AdminClient(arguments).perform(Endpoints.rotateTrackingKey, Attribution(by: operatorName), arguments)
     },
 ]
 
 private func add(_ arguments: Arguments) async throws -> Int32 {
-    let name = try arguments.plain(1...1, "one name")[0]
+    let name = try arguments.positionals(1...1, "one name")[0]
     guard arguments.has("url") || arguments.has("replace") else { throw UsageError("--url is missing") }
     var settings = WebhookSettings(name: name, url: arguments.text("url"))
-    (settings.format, settings.users, settings.by) = (arguments.text("format"), arguments.texts("user"), invoker)
+    (settings.format, settings.users, settings.by) = (arguments.text("format"), arguments.texts("user"), operatorName)
     settings.events = arguments.texts("events").flatMap { $0.split(bytes: ",") }.map {
         $0.trimmingScalars { $0 == " " }
     }
@@ -66,23 +66,23 @@ private func add(_ arguments: Arguments) async throws -> Int32 {
     if arguments.has("allow-private") { settings.allowPrivate = true }
     (settings.replace, settings.newSecret) = (arguments.has("replace"), arguments.has("new-secret"))
     if arguments.has("take-over") { settings.secret = try readSecret("existing secret") }
-    try AdminClient(arguments).report(Endpoints.addWebhook, posting: settings, arguments) { answer in
-        if let secret = answer.secret { return Output.line(secret) }
+    try AdminClient(arguments).callAndPrint(Endpoints.addWebhook, posting: settings, arguments) { answer in
+        if let secret = answer.secret { return Output.writeLine(secret) }
         if answer.secretKept == true { return Output.error("\(name) keeps its secret", level: .info) }
-        Output.error("this format has no signature: protect the endpoint with a user name and password in its URL")
+        Output.writeError("this format has no signature: protect the endpoint with a user name and password in its URL")
     }
     return 0
 }
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
-    try AdminClient(arguments).report(Endpoints.webhooks, arguments, text: printWebhooks)
+    _ = try arguments.positionals(0...0, "no arguments")
+    try AdminClient(arguments).callAndPrint(Endpoints.webhooks, arguments, text: printWebhooks)
     return 0
 }
 
 private func printWebhooks(_ answer: WebhooksAnswer) {
     guard !answer.webhooks.isEmpty else {
-        return Output.line("there are no webhooks; to add one, run: baton webhook add NAME --url URL")
+        return Output.writeLine("there are no webhooks; to add one, run: baton webhook add NAME --url URL")
     }
     var table = TextTable([
         ("NAME", .left), ("FORMAT", .left), ("DELIVERED", .right), ("WAITING", .right), ("DROPPED", .right),
@@ -90,19 +90,21 @@ private func printWebhooks(_ answer: WebhooksAnswer) {
     ])
     var remarks: [String] = []
     for webhook in answer.webhooks {
-        let counts = [webhook.delivered, webhook.waiting, webhook.dropped].map { grouped($0) }
+        let counts = [webhook.delivered, webhook.waiting, webhook.dropped].map { groupedDigits($0) }
         table.add([webhook.name, webhook.format] + counts + [webhook.url])
         if let since = webhook.failingSince {
             remarks.append(
                 "\(webhook.name) is failing since \(since.prefix(19))Z: \(printable(webhook.lastError ?? ""))")
         }
     }
-    Output.line((table.lines + remarks).joined(separator: "\n"))
+    Output.writeLine((table.lines + remarks).joined(separator: "\n"))
 }
 
-private func act(_ endpoint: Endpoint<WebhookAction, DoneAnswer>, _ arguments: Arguments) throws -> Int32 {
-    let name = try arguments.plain(1...1, "one name")[0]
-    var action = WebhookAction(by: invoker)
+private func performWebhookAction(_ endpoint: Endpoint<WebhookAction, DoneAnswer>, _ arguments: Arguments) throws
+    -> Int32
+{
+    let name = try arguments.positionals(1...1, "one name")[0]
+    var action = WebhookAction(by: operatorName)
     (action.event, action.since, action.until) = (
         arguments.text("event"), arguments.text("since"), arguments.text("until")
     )

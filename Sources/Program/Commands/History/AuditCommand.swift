@@ -14,7 +14,7 @@ let auditCommands = [
 ]
 
 private func audit(_ arguments: Arguments) async throws -> Int32 {
-    let text = try arguments.plain(0...1, "at most one search text (quote it if it has spaces)").first
+    let text = try arguments.positionals(0...1, "at most one search text (quote it if it has spaces)").first
     _ = try arguments.integer("limit", in: 1...10_000)
     let client = try AdminClient(arguments)
     let endpoint = Endpoints.audit.query(arguments.query(.since, .by, .limit))
@@ -29,7 +29,7 @@ private func printEntries(_ answer: AuditAnswer) {
     for entry in answer.entries {
         table.add([
             "\(entry.time.prefix(10)) \(entry.time.dropFirst(11).prefix(5))", entry.by, entry.from, entry.node,
-            entry.action, entry.count.map { grouped($0) } ?? "-",
+            entry.action, entry.count.map { groupedDigits($0) } ?? "-",
             entry.subject + (entry.reason.isEmpty ? "" : ": \(entry.reason)"),
         ])
     }

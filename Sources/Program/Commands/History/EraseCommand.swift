@@ -15,19 +15,20 @@ let eraseCommand = CommandSpec(
     examples: ["baton erase ann@example.net", "baton erase ann@example.net --yes --wait"], run: erase)
 
 private func erase(_ arguments: Arguments) async throws -> Int32 {
-    let address = try arguments.plain(1...1, "one address")[0]
+    let address = try arguments.positionals(1...1, "one address")[0]
     let timeout = try arguments.duration("timeout")
     guard timeout == nil || arguments.has("wait") else { throw UsageError("--timeout needs --wait") }
     let client = try AdminClient(arguments)
     let question = "permanently remove \(address) from the history of all nodes?"
     guard arguments.has("yes") || Output.confirmChange(question) else { return 1 }
-    let request = EraseRequest(address, by: invoker, reason: arguments.text("reason"))
+    let request = EraseRequest(address, by: operatorName, reason: arguments.text("reason"))
     let bytes = try client.bytes(from: Endpoints.erase, request)
     var answer: EraseAnswer = try client.decode(bytes)
     let isJSON = arguments.has("json")
     if !isJSON {
-        Output.line("removed from the history: \(counted(answer.removed, "entry", "entries")), one for each recipient")
-        for place in answer.remains { Output.line("  still in  \(place)") }
+        Output.writeLine(
+            "removed from the history: \(countWithNoun(answer.removed, "entry", "entries")), one for each recipient")
+        for place in answer.remains { Output.writeLine("  still in  \(place)") }
     }
     guard arguments.has("wait") else {
         let remark =
@@ -38,21 +39,21 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
     guard let id = answer.id else {
         throw CommandFailure("cannot wait, because the node runs an older release; upgrade it and repeat the command")
     }
-    let waiting = try follow(id, client, for: timeout ?? .minutes(10), isQuiet: isJSON)
+    let waiting = try waitForErasure(id, client, for: timeout ?? .minutes(10), isQuiet: isJSON)
     answer.waitingFor = waiting
     answer.silent.removeAll { name in !waiting.contains { $0.node == name } }
     if isJSON {
         Output.write(try JSONText.bytes(answer))
     } else if waiting.isEmpty {
-        Output.line("all nodes have finished")
+        Output.writeLine("all nodes have finished")
     } else {
-        Output.line("timed out waiting for \(words(waiting)); the erasure continues")
+        Output.writeLine("timed out waiting for \(describePendingNodes(waiting)); the erasure continues")
     }
     return waiting.isEmpty ? 0 : 1
 }
 
 /// Waits for the erasure, and returns the nodes that have not finished it within `timeout`.
-private func follow(
+private func waitForErasure(
     _ id: String, _ client: AdminClient, for timeout: Duration, isQuiet: Bool
 ) throws -> [ErasureAnswer.Node] {
     let end = Clock.instant() + timeout
@@ -60,12 +61,12 @@ private func follow(
     while true {
         let waiting = try client.call(Endpoints.erasureProgress[id]).waitingFor
         guard !waiting.isEmpty, Clock.instant() < end else { return waiting }
-        if waiting != last, !isQuiet { Output.line("waiting for \(words(waiting))") }
+        if waiting != last, !isQuiet { Output.writeLine("waiting for \(describePendingNodes(waiting))") }
         last = waiting
         usleep(500_000)
     }
 }
 
-private func words(_ nodes: [ErasureAnswer.Node]) -> String {
+private func describePendingNodes(_ nodes: [ErasureAnswer.Node]) -> String {
     nodes.map { "\($0.node) (\($0.reason))" }.joined(separator: ", ")
 }

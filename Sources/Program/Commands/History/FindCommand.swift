@@ -37,7 +37,7 @@ let findCommands = [
 ]
 
 private func find(_ arguments: Arguments) async throws -> Int32 {
-    let text = try arguments.plain(0...1, "one id or address (quote a text that has spaces)").first
+    let text = try arguments.positionals(0...1, "one id or address (quote a text that has spaces)").first
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
@@ -45,13 +45,13 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
         .to, .from, .subject, .user, .upstream, .reply, .late, .since, .until, .limit, .messageId, .queueId,
         .tag)
     query[.text] = text
-    query[.state] = try arguments.text("state").map(StateWords.historyFilter)
+    query[.state] = try arguments.text("state").map(MailStateNames.historyFilter)
     for flag in [MailParameter.complained, .uncertain] where arguments.has(flag.rawValue) { query[flag] = "1" }
     return try client.show(Endpoints.findMail.query(query), arguments) { found in
         let (answer, refusals) = (found.accepted, found.refusals)
         defer {
             if answer.mail.isEmpty, refusals.refused == nil, !arguments.has("csv") {
-                Output.write(FindText.otherPlaces, to: STDERR_FILENO)
+                Output.write(FindText.furtherSearchHints, to: STDERR_FILENO)
             }
         }
         if arguments.text("state") == "refused" {
@@ -67,7 +67,7 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
 }
 
 enum FindText {
-    static let otherPlaces = """
+    static let furtherSearchHints = """
         where else to look:
           a client that may not relay is only in the log: journalctl -u baton
           mail with a replaced sender is found by its new sender, or its recipient
@@ -97,8 +97,9 @@ enum FindText {
             ]
             table.add([
                 "\(mail.accepted.prefix(10)) \(mail.accepted.dropFirst(11).prefix(8))", mail.id,
-                ([StateWords.word(forHistory: mail.state)] + marks.filter(\.0).map(\.1)).joined(separator: ", "),
-                mail.state == "waiting" ? "-" : span(mail.delaySeconds),
+                ([MailStateNames.displayName(forHistory: mail.state)] + marks.filter(\.0).map(\.1)).joined(
+                    separator: ", "),
+                mail.state == "waiting" ? "-" : formatSeconds(mail.delaySeconds),
                 text,
             ])
         }
@@ -131,6 +132,6 @@ enum FindText {
     }
 
     static func damageWarning(_ dates: [String]?) -> String {
-        dates.map { "may be incomplete for \(listed($0)): baton explain history-damaged\n" } ?? ""
+        dates.map { "may be incomplete for \(formatList($0)): baton explain history-damaged\n" } ?? ""
     }
 }

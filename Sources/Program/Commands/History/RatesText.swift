@@ -16,25 +16,29 @@ enum RatesText {
     }
 
     static func text(_ answer: ReportAnswer, limit: Int) -> String {
-        guard !answer.rows.isEmpty else { return ReportText.nothingFound(answer) }
+        guard !answer.rows.isEmpty else { return ReportText.emptyReportText(answer) }
         let heads = ["DELIVERED", "DELIVERY", "BOUNCE", "SPAM", "OPEN", "CLICK", "UNSUB."]
         var table = TextTable([(answer.by.uppercased(), .left)] + heads.map { ($0, .right) })
         for (name, row) in ReportText.namedRows(answer, limit: limit) {
-            table.add([name, grouped(row.delivered)] + rates(row).map(percent))
+            table.add([name, groupedDigits(row.delivered)] + rates(row).map(percent))
         }
         var lines = [ReportText.title(answer), ""] + table.lines
-        if answer.rows.count > limit { lines.append("and \(grouped(answer.rows.count - limit)) more: raise --limit") }
+        if answer.rows.count > limit {
+            lines.append("and \(groupedDigits(answer.rows.count - limit)) more: raise --limit")
+        }
         if let all = answer.total.engagement {
             lines += [
                 "",
-                "\(grouped(all.opened)) opened (\(grouped(all.opens)) in total), \(grouped(all.openedByMachine)) of them likely by a machine",
-                "\(grouped(all.clicked)) clicked (\(grouped(all.clicks)) in total), \(grouped(all.clickedByMachine)) of them likely by a machine",
-                "\(grouped(all.unsubscribed)) unsubscribed",
+                "\(groupedDigits(all.opened)) opened (\(groupedDigits(all.opens)) in total), \(groupedDigits(all.openedByMachine)) of them likely by a machine",
+                "\(groupedDigits(all.clicked)) clicked (\(groupedDigits(all.clicks)) in total), \(groupedDigits(all.clickedByMachine)) of them likely by a machine",
+                "\(groupedDigits(all.unsubscribed)) unsubscribed",
             ]
         }
         if let links = answer.links {
             var top = TextTable([("RECIPIENTS", .right), ("CLICKS", .right), ("LINK", .left)])
-            for link in links.prefix(limit) { top.add([grouped(link.clicked), grouped(link.clicks), link.url]) }
+            for link in links.prefix(limit) {
+                top.add([groupedDigits(link.clicked), groupedDigits(link.clicks), link.url])
+            }
             lines += [""] + top.lines
         }
         return lines.joined(separator: "\n") + "\n" + ReportText.confirmations(answer, limit: limit)

@@ -21,7 +21,8 @@ extension RefusalAnswer {
         var table = TextTable([("REFUSED (UTC)", .left), ("USER", .left), ("TIMES", .right), ("TO", .left)])
         for mail in refused {
             table.add([
-                "\(mail.at.prefix(10)) \(mail.at.dropFirst(11).prefix(8))", printable(mail.name), grouped(mail.count),
+                "\(mail.at.prefix(10)) \(mail.at.dropFirst(11).prefix(8))", printable(mail.name),
+                groupedDigits(mail.count),
                 printable("\(mail.recipient ?? "-"): \(mail.reply)"),
             ])
         }
@@ -42,7 +43,7 @@ extension RefusalAnswer {
     func totalsText(limit: Int) -> String {
         guard let refused else { return warningLines }
         var table = TextTable([("USER OR CLIENT", .left), ("REFUSED", .right)])
-        for total in refused.prefix(limit) { table.add([printable(total.name), grouped(total.count)]) }
+        for total in refused.prefix(limit) { table.add([printable(total.name), groupedDigits(total.count)]) }
         return "\n" + table.text + "for the reasons: baton find --state refused\n"
     }
 }

@@ -27,7 +27,7 @@ let reportCommands = [
 ]
 
 private func report(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "options such as --by provider")
+    _ = try arguments.positionals(0...0, "options such as --by provider")
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 20
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
@@ -38,7 +38,7 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
     let report: WithRefusals<ReportAnswer> = try client.decode(bytes)
     let answer = report.accepted
     if let file = arguments.text("picture") {
-        guard FileContent.write(Array(ReportPicture(answer).svg.utf8), to: file) else {
+        guard FileContent.write(Array(ReportChart(answer).svg.utf8), to: file) else {
             throw CommandFailure("--picture: cannot write \(file): \(String(cString: strerror(errno)))")
         }
     }

@@ -8,7 +8,7 @@ enum ReportText {
 
     private static func columns(_ answer: ReportAnswer) -> [Column] {
         func count(_ head: String, _ value: KeyPath<ReportAnswer.Row, Int>) -> Column {
-            (head, { grouped($0[keyPath: value]) })
+            (head, { groupedDigits($0[keyPath: value]) })
         }
         var columns = [count("DEFERRED", \.deferred), count("BOUNCED", \.bounced)]
         // Only rejections and deferrals have a cause.
@@ -23,30 +23,30 @@ enum ReportText {
         if answer.total.before != nil {
             columns.append(("BEFORE", { comparison($0, isByCause: isByCause) }))
         } else if !isByCause {
-            columns.append(("P50", { span($0.p50Seconds) }))
-            columns.append(("P95", { span($0.p95Seconds) }))
+            columns.append(("P50", { formatSeconds($0.p50Seconds) }))
+            columns.append(("P95", { formatSeconds($0.p95Seconds) }))
         }
         return columns
     }
 
     static func text(_ answer: ReportAnswer, limit: Int) -> String {
-        guard !answer.rows.isEmpty else { return nothingFound(answer) }
+        guard !answer.rows.isEmpty else { return emptyReportText(answer) }
         let columns = columns(answer)
         var table = TextTable([(answer.by.uppercased(), .left)] + columns.map { ($0.head, .right) })
         for (name, row) in namedRows(answer, limit: limit) { table.add([name] + columns.map { $0.cell(row) }) }
         var text = ([title(answer), ""] + table.lines).joined(separator: "\n") + "\n"
-        if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
+        if answer.rows.count > limit { text += "and \(groupedDigits(answer.rows.count - limit)) more: raise --limit\n" }
         if answer.total.engagement != nil { text += "for opens, clicks and unsubscribes: add --rates\n" }
         if let count = answer.total.uncertain {
-            text += "\(counted(count, "recipient")) may have got a message twice: baton find --uncertain\n"
+            text += "\(countWithNoun(count, "recipient")) may have got a message twice: baton find --uncertain\n"
         }
         text += confirmations(answer, limit: limit)
         if !answer.causes.isEmpty { text += "\nWHY\n" }
         for cause in answer.causes.prefix(5) {
             let counts =
-                "\(grouped(cause.bounced)) bounced, \(grouped(cause.deferred)) deferred"
-                + (cause.resent.map { ", \(grouped($0)) resent" } ?? "")
-            text += folded("\(cause.cause): \(counts)", TextTable.width).joined(separator: "\n") + "\n"
+                "\(groupedDigits(cause.bounced)) bounced, \(groupedDigits(cause.deferred)) deferred"
+                + (cause.resent.map { ", \(groupedDigits($0)) resent" } ?? "")
+            text += wordWrapped("\(cause.cause): \(counts)", TextTable.width).joined(separator: "\n") + "\n"
             if !cause.example.isEmpty { text += "  " + printable(cause.example) + "\n" }
         }
         return text + warnings(answer)
@@ -61,8 +61,8 @@ enum ReportText {
         for (name, row) in rows {
             let found = row.confirmation
             table.add([
-                name, grouped(found?.confirmed ?? 0), percentage(found?.share), span(found?.p50Seconds),
-                span(found?.p95Seconds), grouped(row.resent ?? 0),
+                name, groupedDigits(found?.confirmed ?? 0), percentage(found?.share), formatSeconds(found?.p50Seconds),
+                formatSeconds(found?.p95Seconds), groupedDigits(row.resent ?? 0),
             ])
         }
         return "\n" + table.text
@@ -79,7 +79,7 @@ enum ReportText {
     }
 
     /// The text for an empty report, with notes on missing data, because an empty report does not prove that there was no mail.
-    static func nothingFound(_ answer: ReportAnswer) -> String {
+    static func emptyReportText(_ answer: ReportAnswer) -> String {
         let what = ["cause": "rejections or deferrals", "tag": "tagged mail"][answer.by] ?? "matching mail"
         return "no \(what) in that period\n" + warnings(answer)
     }
@@ -102,7 +102,7 @@ enum ReportText {
             isByCause ? (row.deferred + row.bounced, before.deferred + before.bounced) : (row.accepted, before.accepted)
         guard then > 0 else { return now > 0 ? "new" : "0" }
         let change = Int((Double(now - then) / Double(then) * 100).rounded())
-        return "\(grouped(then)) (\(change > 0 ? "+" : "")\(change) %)"
+        return "\(groupedDigits(then)) (\(change > 0 ? "+" : "")\(change) %)"
     }
 
     /// New columns come last, so that those of earlier releases keep their positions.

@@ -39,9 +39,9 @@ let broadcastCommands = [
         ] + AdminClient.options,
         examples: ["baton broadcast list"]
     ) { arguments in
-        _ = try (arguments.plain(0...0, "no arguments"), arguments.integer("limit", in: 1...10_000))
+        _ = try (arguments.positionals(0...0, "no arguments"), arguments.integer("limit", in: 1...10_000))
         let endpoint = Endpoints.broadcasts.query(arguments.query(.key, .limit))
-        return try AdminClient(arguments).show(endpoint, arguments) { Output.line(BroadcastText.table($0)) }
+        return try AdminClient(arguments).show(endpoint, arguments) { Output.writeLine(BroadcastText.table($0)) }
     },
     CommandSpec(
         ["broadcast", "show"], "shows the progress of a broadcast, by default the latest", arguments: "[ID]",
@@ -57,32 +57,36 @@ let broadcastCommands = [
     ) { arguments in
         try AdminClient(arguments).show(Endpoints.broadcastReport[idOrLatest(arguments)], arguments) { report in
             BroadcastText.warn(report.broadcast.warnings)
-            Output.line(BroadcastText.report(report))
+            Output.writeLine(BroadcastText.report(report))
         }
     },
     CommandSpec(
         ["broadcast", "export"], "prints who got, opened or clicked a broadcast, as CSV", arguments: "[ID]",
         options: AdminClient.options.filter { $0.name != "json" },
         examples: ["baton broadcast export \(exampleID) > results.csv"], run: export),
-    control("pause", Endpoints.pauseBroadcast, "stops a broadcast and its queued messages until it is resumed"),
-    control("resume", Endpoints.resumeBroadcast, "continues a paused broadcast"),
-    control("cancel", Endpoints.cancelBroadcast, "ends a broadcast permanently, and drops its queued messages"),
+    broadcastActionCommand(
+        "pause", Endpoints.pauseBroadcast, "stops a broadcast and its queued messages until it is resumed"),
+    broadcastActionCommand("resume", Endpoints.resumeBroadcast, "continues a paused broadcast"),
+    broadcastActionCommand(
+        "cancel", Endpoints.cancelBroadcast, "ends a broadcast permanently, and drops its queued messages"),
 ]
 
 private let exampleID = "01KDG5W1QZ3N8B7X2M4C6V9T0R"
 
 private func broadcastID(_ arguments: Arguments) throws -> String {
-    try arguments.plain(1...1, "the broadcast's id (see baton broadcast list)")[0]
+    try arguments.positionals(1...1, "the broadcast's id (see baton broadcast list)")[0]
 }
 
 private func idOrLatest(_ arguments: Arguments) throws -> String {
-    guard arguments.plain.isEmpty else { return try broadcastID(arguments) }
+    guard arguments.positionals.isEmpty else { return try broadcastID(arguments) }
     let answer = try AdminClient(arguments).call(Endpoints.broadcasts.query(.limit, "1"))
     guard let id = answer.broadcasts.first?.id else { throw CommandFailure("there are no broadcasts") }
     return id
 }
 
-private func control(_ verb: String, _ endpoint: Endpoint<BroadcastAction, BroadcastAnswer>, _ summary: String)
+private func broadcastActionCommand(
+    _ verb: String, _ endpoint: Endpoint<BroadcastAction, BroadcastAnswer>, _ summary: String
+)
     -> CommandSpec
 {
     CommandSpec(
@@ -90,9 +94,9 @@ private func control(_ verb: String, _ endpoint: Endpoint<BroadcastAction, Broad
         examples: ["baton broadcast \(verb) \(exampleID)"]
     ) { arguments in
         try AdminClient(arguments).show(
-            endpoint[broadcastID(arguments)], posting: BroadcastAction(by: invoker), arguments
+            endpoint[broadcastID(arguments)], posting: BroadcastAction(by: operatorName), arguments
         ) {
-            Output.line(BroadcastText.details($0))
+            Output.writeLine(BroadcastText.details($0))
         }
     }
 }
@@ -108,14 +112,14 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
             let flags = [one.opened, one.clicked, one.unsubscribed, one.complained].map(\.description)
             text += ([one.email, one.id, one.state] + flags).map(CSV.field).joined(separator: ",") + "\n"
         }
-        Output.export(Array(text.utf8))
+        Output.writeExportData(Array(text.utf8))
         (text, next, lacking) = (
             "", page.next.map { Endpoints.broadcastRecipients[id].query(.before, $0) }, lacking - page.recipients.count
         )
     }
     if lacking > 0 {
         BroadcastText.warn([
-            "the history lacks \(counted(lacking, "recipient")): too recent, erased, or older than history.retention"
+            "the history lacks \(countWithNoun(lacking, "recipient")): too recent, erased, or older than history.retention"
         ])
     }
     return 0
@@ -132,7 +136,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
         return try client.show(Endpoints.testBroadcast, posting: BroadcastTestRequest(of: request), arguments) { test in
             BroadcastText.warn(test.warnings, missing: test.missing)
             for message in test.messages {
-                Output.line(
+                Output.writeLine(
                     "a test to \(message.to) is queued as \(message.id), with the attributes of \(message.contact)")
             }
         }
@@ -142,16 +146,16 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
         var draft = try client.call(Endpoints.startBroadcast, request)
         BroadcastText.warn(draft.warnings, missing: draft.missing)
         if arguments.has("dry-run") {
-            try arguments.output(draft) { Output.line("dry run: \(BroadcastText.plan(draft))") }
+            try arguments.printResult(draft) { Output.writeLine("dry run: \(BroadcastText.draftSummary(draft))") }
             return 0
         }
         if let count = draft.unsubscribedElsewhere, count > 0, arguments.isInteractive,
-            Output.confirm("leave out the \(counted(count, "contact")) who left another list?")
+            Output.confirm("leave out the \(countWithNoun(count, "contact")) who left another list?")
         {
             request.excludeUnsubscribed = true
             draft = try client.call(Endpoints.startBroadcast, request)
         }
-        guard try isConfirmed(BroadcastText.plan(draft) + "?", arguments) else { return 1 }
+        guard try askForConfirmation(BroadcastText.draftSummary(draft) + "?", arguments) else { return 1 }
         (request.dryRun, request.expectedContacts, request.templateVersion) = (
             nil, draft.contacts, "\(draft.templateVersion)"
         )
@@ -162,7 +166,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func request(_ arguments: Arguments) throws(UsageError) -> BroadcastRequest {
-    _ = try arguments.plain(0...0, "options such as --list news (a filter needs quotes)")
+    _ = try arguments.positionals(0...0, "options such as --list news (a filter needs quotes)")
     guard arguments.has("list"), arguments.has("template") else { throw UsageError("expected --list and --template") }
     guard arguments.texts("list").count == 1, arguments.texts("segment").count <= 1 else {
         throw UsageError("expected one --list and at most one --segment; combine filters with \"and\" or \"or\"")
@@ -175,7 +179,7 @@ private func request(_ arguments: Arguments) throws(UsageError) -> BroadcastRequ
     (request.from, request.replyTo, request.tags) = (
         arguments.text("from"), arguments.texts("reply-to"), arguments.texts("tag")
     )
-    (request.again, request.restOf, request.by) = (arguments.has("again"), arguments.text("rest-of"), invoker)
+    (request.again, request.restOf, request.by) = (arguments.has("again"), arguments.text("rest-of"), operatorName)
     if arguments.has("exclude-unsubscribed") { request.excludeUnsubscribed = true }
     if let text = arguments.text("at") {
         // RFC 3339 requires seconds, which operators often omit.
@@ -213,7 +217,7 @@ private func show(_ first: BroadcastAnswer, _ client: AdminClient, _ arguments: 
         }
         Output.showProgress(broadcast.progress.position, of: broadcast.progress.position)
     }
-    try arguments.output(broadcast) { Output.line(BroadcastText.details(broadcast)) }
+    try arguments.printResult(broadcast) { Output.writeLine(BroadcastText.details(broadcast)) }
     if !arguments.has("json"), let id = broadcast.id { client.printQuarantineHint(of: id) }
     return arguments.has("wait") && (broadcast.state != .sent || broadcast.progress.failed > 0) ? 1 : 0
 }

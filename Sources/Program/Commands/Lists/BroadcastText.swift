@@ -12,12 +12,12 @@ enum BroadcastText {
     }
 
     /// Describes a broadcast for the confirmation prompt and the dry run.
-    static func plan(_ draft: BroadcastAnswer) -> String {
+    static func draftSummary(_ draft: BroadcastAnswer) -> String {
         let skipped = draft.unsubscribed ?? 0
         return printable(
             "send \(draft.template) (version \(draft.templateVersion)) from \(draft.from) to "
-                + "\(counted(draft.contacts - skipped, "contact")) of \(draft.list)"
-                + (skipped > 0 ? " (\(grouped(skipped)) more unsubscribed)" : "")
+                + "\(countWithNoun(draft.contacts - skipped, "contact")) of \(draft.list)"
+                + (skipped > 0 ? " (\(groupedDigits(skipped)) more unsubscribed)" : "")
                 + (draft.sendAt.map { " at \(time($0))" } ?? ""))
     }
 
@@ -29,8 +29,8 @@ enum BroadcastText {
         for one in answer.broadcasts {
             table.add([
                 one.id ?? "", String(time(one.sendAt ?? one.created).dropLast(4)), one.state.rawValue,
-                grouped(one.progress.queued),
-                grouped(one.contacts), "\(one.list): \(one.template)",
+                groupedDigits(one.progress.queued),
+                groupedDigits(one.contacts), "\(one.list): \(one.template)",
             ])
         }
         guard !table.isEmpty else { return "there are no broadcasts; to start one, see: baton broadcast send --help" }
@@ -42,7 +42,7 @@ enum BroadcastText {
         let skipped = [
             (progress.unsubscribed, "unsubscribed"), (progress.suppressed, "suppressed"), (progress.removed, "removed"),
             (progress.failed, "failed"),
-        ].filter { $0.0 > 0 }.map { "\(grouped($0)) \($1)" }
+        ].filter { $0.0 > 0 }.map { "\(groupedDigits($0)) \($1)" }
         let rows: [(String, String?)] = [
             ("broadcast", one.id), ("state", one.state.rawValue + (one.finished.map { " at \(time($0))" } ?? "")),
             ("waiting", one.waitingFor), ("list", "\(one.list) of the key \(one.key)"), ("segment", one.filter),
@@ -51,8 +51,8 @@ enum BroadcastText {
             ("start", time(one.sendAt ?? one.created)),
             (
                 "queued",
-                "\(grouped(progress.queued)) of \(counted(one.contacts, "contact"))"
-                    + (one.inQueue > 0 ? "; \(grouped(one.inQueue)) still in the queue" : "")
+                "\(groupedDigits(progress.queued)) of \(countWithNoun(one.contacts, "contact"))"
+                    + (one.inQueue > 0 ? "; \(groupedDigits(one.inQueue)) still in the queue" : "")
             ),
             ("skipped", skipped.isEmpty ? nil : skipped.joined(separator: " · ")),
         ]
@@ -62,12 +62,12 @@ enum BroadcastText {
     static func report(_ report: BroadcastReport) -> String {
         let (total, engagement) = (report.total, report.total.engagement)
         func figure(_ count: Int?, _ rate: Double? = nil) -> String? {
-            count.map { grouped($0) + (rate.map { " (\(RatesText.percent($0)))" } ?? "") }
+            count.map { groupedDigits($0) + (rate.map { " (\(RatesText.percent($0)))" } ?? "") }
         }
         func tracked(_ count: Int?, _ rate: Double?, machines: Int?) -> String {
             guard rate != nil || count ?? 0 > 0 else { return total.delivered > 0 ? "not tracked" : "0" }
             return (figure(count, rate) ?? "0")
-                + (machines ?? 0 > 0 ? ", \(grouped(machines ?? 0)) of them likely by a machine" : "")
+                + (machines ?? 0 > 0 ? ", \(groupedDigits(machines ?? 0)) of them likely by a machine" : "")
         }
         let rows: [(String, String?)] = [
             ("delivered", figure(total.delivered, total.rates?.delivery)),
@@ -86,7 +86,7 @@ enum BroadcastText {
             ("complained", figure(total.complained, total.rates?.complaint)), ("counted", time(report.counted)),
         ]
         var links = TextTable([("RECIPIENTS", .right), ("CLICKS", .right), ("LINK", .left)])
-        for link in report.links { links.add([grouped(link.clicked), grouped(link.clicks), link.url]) }
+        for link in report.links { links.add([groupedDigits(link.clicked), groupedDigits(link.clicks), link.url]) }
         return
             ([details(report.broadcast), lines(rows)] + (links.isEmpty ? [] : [links.lines.joined(separator: "\n")]))
             .joined(separator: "\n\n")

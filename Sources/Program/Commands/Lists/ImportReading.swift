@@ -22,7 +22,8 @@ let contactFileOptions = [
 extension Arguments {
     /// Whether a person is there to answer questions that a script does not need to answer.
     var isInteractive: Bool {
-        isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 && !has("yes") && !has("json") && !plain.contains("-")
+        isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 && !has("yes") && !has("json")
+            && !positionals.contains("-")
     }
 }
 
@@ -41,10 +42,11 @@ extension ImportFile {
         var table = TextTable([("COLUMN", .left), ("VALUES", .right), ("READ AS", .left)])
         for column in mapping where column.values > 0 || column.use != "ignored" {
             let counts = Consent.allCases.compactMap { state in
-                column.consent?[state.name].map { "\(grouped($0)) \(state.name)" }
+                column.consent?[state.name].map { "\(groupedDigits($0)) \(state.name)" }
             }
             table.add([
-                printable(column.heading), grouped(column.values), ([column.use] + counts).joined(separator: " · "),
+                printable(column.heading), groupedDigits(column.values),
+                ([column.use] + counts).joined(separator: " · "),
             ])
         }
         if !arguments.has("json") { Output.error(table.lines.joined(separator: "\n"), level: .info) }
@@ -56,15 +58,17 @@ extension ImportFile {
             arguments.texts(option.name).map { ImportOption(option.name, $0) }
         }
         var options = try ImportOptions(given)
-        let sheets = try Sheet.all(in: FileContent.require(path))
+        let sheets = try Sheet.all(in: FileContent.readOrThrow(path))
         var answers: [ImportOption] = []
         while true {
             do {
                 let file = try ImportFile(sheets, of: content, options)
-                if !answers.isEmpty { Output.error(printable("next time, add \(answers.line)"), level: .info) }
+                if !answers.isEmpty {
+                    Output.error(printable("next time, add \(answers.commandLineText)"), level: .info)
+                }
                 return file
             } catch let open as OpenQuestions where arguments.isInteractive {
-                answers += try ImportInterview.ask(open)
+                answers += try ImportPrompter.ask(open)
                 options = try ImportOptions(given + answers)
             }
         }
@@ -74,7 +78,9 @@ extension ImportFile {
 
     static func warn(ofSubscribers count: Int) {
         guard count > 0 else { return }
-        warn("left out \(counted(count, "row")) without an opt-out; to disregard a column, add --column NAME=ignore")
+        warn(
+            "left out \(countWithNoun(count, "row")) without an opt-out; to disregard a column, add --column NAME=ignore"
+        )
     }
 }
 

@@ -25,12 +25,12 @@ private struct ListChange: Encodable {
 
     init(_ arguments: Arguments) { (dryRun, key) = (arguments.has("dry-run"), arguments.text("key")) }
 
-    var additions: [(Int, String)] { [(added, "added"), (updated, "updated"), (unchanged, "unchanged")] }
+    var labelledImportCounts: [(Int, String)] { [(added, "added"), (updated, "updated"), (unchanged, "unchanged")] }
 
     /// - Parameter contacts: A JSON list.
     func post(_ contacts: JSON, to list: String, _ client: AdminClient) throws -> ContactsChange {
         let members: [(name: String, value: JSON)] = [
-            ("key", key.map(JSON.text) ?? .absent), ("dryRun", .literal("\(dryRun)")), ("by", .text(invoker)),
+            ("key", key.map(JSON.text) ?? .absent), ("dryRun", .literal("\(dryRun)")), ("by", .text(operatorName)),
             ("contacts", contacts),
         ]
         return try client.call(Endpoints.addContacts[list], json: JSON.members(members).bytes)
@@ -62,10 +62,12 @@ private struct ListChange: Encodable {
         var sorted = self
         sorted.refused.sort { $0.line < $1.line }
         if arguments.has("json") {
-            arguments.output(json: try JSONText.bytes(sorted))
+            arguments.printResult(json: try JSONText.bytes(sorted))
             return refused.isEmpty ? 0 : 1
         }
-        for entry in sorted.refused { Output.error((withLines ? "line \(entry.line): " : "") + printable(entry.text)) }
+        for entry in sorted.refused {
+            Output.writeError((withLines ? "line \(entry.line): " : "") + printable(entry.text))
+        }
         let others = [
             (unsubscribed - neverSubscribed, "unsubscribed"), (neverSubscribed, "never subscribed"),
             (optedIn, "opted in"), (stillUnsubscribed, "still unsubscribed"), (leftOut ?? 0, "left out"),
@@ -74,14 +76,14 @@ private struct ListChange: Encodable {
         let parts = counts + others.filter { $0.0 > 0 }
         let text =
             "\(name)\(created ? " (a new list of the key \(key ?? ""))" : ""): "
-            + parts.map { "\(grouped($0)) \($1)" }.joined(separator: " · ")
-        Output.line(dryRun ? "dry run, nothing was changed; the result would be\n\(text)" : text)
+            + parts.map { "\(groupedDigits($0)) \($1)" }.joined(separator: " · ")
+        Output.writeLine(dryRun ? "dry run, nothing was changed; the result would be\n\(text)" : text)
         return refused.isEmpty ? 0 : 1
     }
 }
 
 func importContacts(_ arguments: Arguments) async throws -> Int32 {
-    let words = try arguments.plain(2...2, "the list's name and a file")
+    let words = try arguments.positionals(2...2, "the list's name and a file")
     let (list, client) = (try listName(words[0]), try AdminClient(arguments))
     var change = ListChange(arguments)
     let (key, exists) = try change.probe(list, client)
@@ -94,16 +96,19 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
     }
     var table = try ContactTable(file, key: key, subscribers: subscribers)
     change.columns = file.mapping
-    guard !table.rows.isEmpty || !table.refused.isEmpty else { throw CommandFailure("\(words[1]) has no contacts") }
-    guard table.rows.count <= ContactsChange.maximumInList else {
+    guard !table.rows.isEmpty || !table.rejectedRows.isEmpty else {
+        throw CommandFailure("\(words[1]) has no contacts")
+    }
+    guard table.rows.count <= ContactsChange.maximumContactsPerList else {
         throw CommandFailure(
-            "\(words[1]) has more than \(grouped(ContactsChange.maximumInList)) contacts; split it into several lists")
+            "\(words[1]) has more than \(groupedDigits(ContactsChange.maximumContactsPerList)) contacts; split it into several lists"
+        )
     }
     let mayAsk = arguments.isInteractive && !change.dryRun
     if mayAsk, !table.rows.isEmpty, !table.rows.contains(where: \.wantsMail) {
         guard
             Output.confirmChange(
-                "nobody in this file would get mail; record that for \(counted(table.rows.count, "contact"))?")
+                "nobody in this file would get mail; record that for \(countWithNoun(table.rows.count, "contact"))?")
         else { return 1 }
     }
     if mayAsk, file.hasDisagreeingColumns, !Output.confirmChange("exclude those rows despite their opt-in?") {
@@ -116,17 +121,17 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
         isExcluding = mayAsk && Output.confirm("leave them out?")
     }
     if isExcluding, !others.isEmpty {
-        table.leaveOut(others)
+        table.excludeContacts(others)
         if exists { try warn(ofRemaining: others, in: words[0], key: key, client) }
     }
     change.unsubscribedElsewhere = others.count
     change.leftOut = isExcluding ? others.count : 0
-    (change.key, change.refused) = (key, table.refused.map { .init(line: $0.line, text: $0.text) })
+    (change.key, change.refused) = (key, table.rejectedRows.map { .init(line: $0.line, text: $0.text) })
     try await upload(table, to: list, client, &change)
     let status = try change.report(
-        words[0], counts: change.additions, withLines: true, arguments)
+        words[0], counts: change.labelledImportCounts, withLines: true, arguments)
     if !arguments.has("json"), !table.attributes.isEmpty {
-        Output.line("attributes: " + table.attributes.joined(separator: ", "))
+        Output.writeLine("attributes: " + table.attributes.joined(separator: ", "))
     }
     return status
 }
@@ -139,7 +144,8 @@ private func warn(ofRemaining ids: Set<String>, in list: String, key: String, _ 
     }
     guard count > 0 else { return }
     ImportFile.warn(
-        "the list already has \(grouped(count)) of those left out; to skip them, send with --exclude-unsubscribed too")
+        "the list already has \(groupedDigits(count)) of those left out; to skip them, send with --exclude-unsubscribed too"
+    )
 }
 
 /// The ids of the contacts who would get this list's mail, although they have left another list of its key.
@@ -150,7 +156,11 @@ private func unsubscribedElsewhere(among table: ContactTable, list: String, key:
     try forEachUnsubscribePage(client, filters: [.user: key], first: 10_000) { page in
         for entry in page.unsubscribes where entry.origin != Consent.neverSubscribed.name {
             let id = Contact.id(of: entry.address, key: key)
-            if entry.list == list || entry.list == MailingList.all { here.insert(id) } else { elsewhere.insert(id) }
+            if entry.list == list || entry.list == MailingList.wildcardName {
+                here.insert(id)
+            } else {
+                elsewhere.insert(id)
+            }
         }
         return 10_000
     }
@@ -169,12 +179,12 @@ private func upload(_ table: ContactTable, to list: String, _ client: AdminClien
         do { total.add(try await result.value.get(), lines: rows.map(\.line)) } catch var failure as CommandFailure {
             for other in pending { _ = await other.result.value }
             failure.text +=
-                "; \(grouped(rows.startIndex)) of \(grouped(table.rows.count)) rows were imported, and the import can be repeated"
+                "; \(groupedDigits(rows.startIndex)) of \(groupedDigits(table.rows.count)) rows were imported, and the import can be repeated"
             throw failure
         }
         Output.showProgress(rows.endIndex, of: table.rows.count)
     }
-    for (index, rows) in table.batches(maximumCount: ContactsChange.maximumCount).enumerated() {
+    for (index, rows) in table.batches(maximumCount: ContactsChange.maximumContactsPerRequest).enumerated() {
         // Wait for the first request, which may create the list, and whenever two batches share a contact, to keep its order.
         let mustWait = index == 1 || pending.last?.rows.last?.id == rows.first?.id
         while pending.count >= (mustWait ? 1 : threads.count) { try await finishOldest() }
@@ -189,7 +199,7 @@ private func upload(_ table: ContactTable, to list: String, _ client: AdminClien
 }
 
 func addContact(_ arguments: Arguments) async throws -> Int32 {
-    let words = try arguments.plain(2...Int.max, "the list's name, an address, and attributes such as country=DE")
+    let words = try arguments.positionals(2...Int.max, "the list's name, an address, and attributes such as country=DE")
     let attributes = try words.dropFirst(2).map { word -> (name: String, value: String) in
         guard let (name, value) = word.split(atFirst: "=") else {
             throw UsageError("expected ATTRIBUTE=VALUE, got \(word)")
@@ -210,16 +220,17 @@ func addContact(_ arguments: Arguments) async throws -> Int32 {
     }
     change.add(try change.post(.list([contact.json]), to: list, client), lines: [1])
     return try change.report(
-        words[0], counts: change.additions, withLines: false, arguments)
+        words[0], counts: change.labelledImportCounts, withLines: false, arguments)
 }
 
 func removeContacts(_ arguments: Arguments) async throws -> Int32 {
-    let words = try arguments.plain(
-        2...ContactsChange.maximumCount, "the list's name and addresses (baton list delete removes a list)")
+    let words = try arguments.positionals(
+        2...ContactsChange.maximumContactsPerRequest, "the list's name and addresses (baton list delete removes a list)"
+    )
     var change = ListChange(arguments)
     let (list, client) = (try listName(words[0]), try AdminClient(arguments))
     let request = ContactRemovalRequest(
-        emails: Array(words.dropFirst()), dryRun: change.dryRun, key: change.key, by: invoker)
+        emails: Array(words.dropFirst()), dryRun: change.dryRun, key: change.key, by: operatorName)
     change.add(try client.call(Endpoints.removeContacts[list], request), lines: Array(1..<words.count))
     let counts = [(change.removed, "removed"), (change.unchanged, "not on the list")]
     return try change.report(words[0], counts: counts, withLines: false, arguments)

@@ -5,22 +5,23 @@ internal import NodeServices
 internal import Primitives
 
 let listKeyOption = OptionSpec("key", "NAME", "the list's API key, if the name alone is ambiguous")
-private let newListOption = OptionSpec("key", "NAME", "the API key that sends the list's mail (default: the only one)")
+private let newListKeyOption = OptionSpec(
+    "key", "NAME", "the API key that sends the list's mail (default: the only one)")
 private let dryRunOption = OptionSpec("dry-run", nil, "shows the result without changing anything")
 let excludeUnsubscribedOption = OptionSpec(
     "exclude-unsubscribed", nil, "leaves out those who left another list of the same key")
-let noQuestionsOption = OptionSpec("yes", nil, "asks nothing on a terminal")
+let skipPromptsOption = OptionSpec("yes", nil, "asks nothing on a terminal")
 
 let listCommands = [
     CommandSpec(
         ["list", "import"], "adds contacts from a file to a list", arguments: "NAME FILE",
-        options: [newListOption, dryRunOption, excludeUnsubscribedOption, noQuestionsOption] + contactFileOptions
+        options: [newListKeyOption, dryRunOption, excludeUnsubscribedOption, skipPromptsOption] + contactFileOptions
             + importFileOptions + AdminClient.options,
         examples: ["baton list import news contacts.csv --key shop"], run: importContacts),
     CommandSpec(
         ["list", "add"], "adds a contact, or changes its attributes",
         arguments: "NAME ADDRESS [ATTRIBUTE=VALUE...]",
-        options: [newListOption, dryRunOption] + AdminClient.options,
+        options: [newListKeyOption, dryRunOption] + AdminClient.options,
         examples: ["baton list add news ann@example.net name=Ann country=DE"], run: addContact),
     CommandSpec(
         ["list", "remove"], "removes contacts from a list", arguments: "NAME ADDRESS...",
@@ -38,10 +39,10 @@ let listCommands = [
         ["list", "title"], "sets the title that a list's unsubscribe page shows", arguments: "NAME TITLE",
         options: [listKeyOption] + AdminClient.options, examples: ["baton list title news 'Weekly offers'"]
     ) { arguments in
-        let words = try arguments.plain(2...2, "the list's name and its title in quotes")
+        let words = try arguments.positionals(2...2, "the list's name and its title in quotes")
         return try AdminClient(arguments).perform(
             Endpoints.setListTitle[listName(words[0])],
-            ListTitleRequest(title: words[1], key: arguments.text("key"), by: invoker), arguments)
+            ListTitleRequest(title: words[1], key: arguments.text("key"), by: operatorName), arguments)
     },
     CommandSpec(
         ["list", "delete"], "deletes a list with its contacts and segments", arguments: "NAME",
@@ -58,17 +59,19 @@ func listName(_ name: String) throws(UsageError) -> String {
 }
 
 private func delete(_ arguments: Arguments) async throws -> Int32 {
-    let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
+    let (name, client) = (try arguments.positionals(1...1, "the list's name")[0], try AdminClient(arguments))
     if !arguments.has("yes") {
         let list = try client.call(Endpoints.list[listName(name)].query(.key, arguments.text("key")))
-        guard try isConfirmed("delete \(name) with \(counted(list.contacts, "contact"))?", arguments) else { return 1 }
+        guard try askForConfirmation("delete \(name) with \(countWithNoun(list.contacts, "contact"))?", arguments)
+        else { return 1 }
     }
     return try client.perform(
-        Endpoints.removeList[listName(name)], ListRemovalRequest(key: arguments.text("key"), by: invoker), arguments)
+        Endpoints.removeList[listName(name)], ListRemovalRequest(key: arguments.text("key"), by: operatorName),
+        arguments)
 }
 
 /// Asks on the terminal, unless `--yes` is given.
-func isConfirmed(_ question: String, _ arguments: Arguments) throws(UsageError) -> Bool {
+func askForConfirmation(_ question: String, _ arguments: Arguments) throws(UsageError) -> Bool {
     if arguments.has("yes") { return true }
     guard isatty(STDIN_FILENO) == 1 else { throw UsageError("\(question) There is no terminal to ask on; add --yes") }
     return Output.confirmChange(question)
@@ -77,7 +80,7 @@ func isConfirmed(_ question: String, _ arguments: Arguments) throws(UsageError) 
 // MARK: Reading
 
 private func show(_ arguments: Arguments) async throws -> Int32 {
-    let (words, client) = (try arguments.plain(0...2, "a list's name and an address"), try AdminClient(arguments))
+    let (words, client) = (try arguments.positionals(0...2, "a list's name and an address"), try AdminClient(arguments))
     if words.count == 1 { return try previewSegment(nil, of: words[0], limit: 10, arguments) }
     guard words.isEmpty else {
         let answer = try client.call(
@@ -92,7 +95,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
         var table = TextTable([("email", .left), (printable(contact.email), .left)])
         for case (let name, let value?) in facts { table.add([name, value]) }
         for (name, value) in contact.attributes.sorted(by: <) { table.add([name, value]) }
-        try arguments.output(answer) { Output.write(table.text) }
+        try arguments.printResult(answer) { Output.write(table.text) }
         return 0
     }
     return try client.show(Endpoints.lists.query(arguments.query(.key)), arguments) { answer in
@@ -102,11 +105,11 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
         for list in answer.lists {
             let segments = list.segments.map(\.name).joined(separator: ", ")
             table.add([
-                list.name, list.key, grouped(list.contacts), String(list.created.prefix(10)),
+                list.name, list.key, groupedDigits(list.contacts), String(list.created.prefix(10)),
                 segments.isEmpty ? "-" : segments,
             ])
         }
-        Output.line(
+        Output.writeLine(
             table.isEmpty
                 ? "there are no lists; to create one, run: baton list import NAME FILE"
                 : table.lines.joined(separator: "\n"))
@@ -125,11 +128,11 @@ func forEachContact(of list: String, key: String?, _ client: AdminClient, _ visi
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
-    let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
+    let (name, client) = (try arguments.positionals(1...1, "the list's name")[0], try AdminClient(arguments))
     var export = ContactExport()
     try forEachContact(of: name, key: arguments.text("key"), client) {
         export.add($0.email, unsubscribed: $0.unsubscribed, origin: $0.origin, attributes: $0.attributes)
     }
-    Output.export(export.csv)
+    Output.writeExportData(export.csv)
     return 0
 }

@@ -8,7 +8,7 @@ let segmentCommands = [
         options: [listKeyOption, OptionSpec("limit", "10", "the size of the sample (up to 100)")] + AdminClient.options,
         examples: [#"baton segment preview news 'country = "DE" and clicked within 90d'"#]
     ) { arguments in
-        let words = try arguments.plain(2...2, "the list's name, and a segment or a filter in quotes")
+        let words = try arguments.positionals(2...2, "the list's name, and a segment or a filter in quotes")
         return try previewSegment(
             words[1], of: words[0], limit: arguments.integer("limit", in: 1...100) ?? 10, arguments)
     },
@@ -17,21 +17,21 @@ let segmentCommands = [
         options: [listKeyOption] + AdminClient.options,
         examples: [#"baton segment add news germany 'country = "DE"'"#]
     ) { arguments in
-        let words = try arguments.plain(3...3, "the list's name, the segment's name, and a filter in quotes")
+        let words = try arguments.positionals(3...3, "the list's name, the segment's name, and a filter in quotes")
         return try AdminClient(arguments).perform(
             Endpoints.addSegment[listName(words[0])],
-            SegmentRequest(name: words[1], filter: words[2], key: arguments.text("key"), by: invoker), arguments)
+            SegmentRequest(name: words[1], filter: words[2], key: arguments.text("key"), by: operatorName), arguments)
     },
     CommandSpec(
         ["segment", "list"], "lists the saved segments of a list", arguments: "LIST",
         options: [listKeyOption] + AdminClient.options, examples: ["baton segment list news"]
     ) { arguments in
-        let endpoint = try Endpoints.list[listName(arguments.plain(1...1, "the list's name")[0])].query(
+        let endpoint = try Endpoints.list[listName(arguments.positionals(1...1, "the list's name")[0])].query(
             .key, arguments.text("key"))
         return try AdminClient(arguments).show(endpoint, arguments) { list in
             var table = TextTable([("NAME", .left), ("FILTER", .left)])
             for segment in list.segments { table.add([segment.name, segment.filter]) }
-            Output.line(
+            Output.writeLine(
                 table.isEmpty
                     ? "\(list.name) has no saved segments"
                     : table.lines.joined(separator: "\n"))
@@ -41,10 +41,10 @@ let segmentCommands = [
         ["segment", "remove"], "removes a saved segment", arguments: "LIST NAME",
         options: [listKeyOption] + AdminClient.options, examples: ["baton segment remove news germany"]
     ) { arguments in
-        let words = try arguments.plain(2...2, "the list's name and the segment's name")
+        let words = try arguments.positionals(2...2, "the list's name and the segment's name")
         return try AdminClient(arguments).perform(
             Endpoints.removeSegment[listName(words[0])],
-            SegmentRemovalRequest(name: words[1], key: arguments.text("key"), by: invoker), arguments)
+            SegmentRemovalRequest(name: words[1], key: arguments.text("key"), by: operatorName), arguments)
     },
 ]
 
@@ -56,13 +56,13 @@ func previewSegment(_ segment: String?, of list: String, limit: Int, _ arguments
         ).query(.segment, segment)
     return try AdminClient(arguments).show(endpoint, arguments) { preview in
         BroadcastText.warn(preview.warnings)
-        let size = counted(preview.contacts, "contact")
-        let left = preview.unsubscribed > 0 ? "; \(grouped(preview.unsubscribed)) of them unsubscribed" : ""
-        Output.line((segment == nil ? size : "\(grouped(preview.matched)) of \(size) match") + left)
+        let size = countWithNoun(preview.contacts, "contact")
+        let left = preview.unsubscribed > 0 ? "; \(groupedDigits(preview.unsubscribed)) of them unsubscribed" : ""
+        Output.writeLine((segment == nil ? size : "\(groupedDigits(preview.matched)) of \(size) match") + left)
         var table = TextTable([("EMAIL", .left), ("ATTRIBUTES", .left)])
         for contact in preview.sample {
             table.add([contact.email, contact.attributes.sorted(by: <).map { "\($0)=\($1)" }.joined(separator: " · ")])
         }
-        if !table.isEmpty { Output.line("\n" + table.lines.joined(separator: "\n")) }
+        if !table.isEmpty { Output.writeLine("\n" + table.lines.joined(separator: "\n")) }
     }
 }

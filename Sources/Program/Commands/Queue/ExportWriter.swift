@@ -27,7 +27,7 @@ struct ExportedMessage: Codable {
 }
 
 /// The parameters that tell the node how to audit a read of content.
-enum ViewParameter: String, QueryParameter { case by, ticket }
+enum ContentAuditParameter: String, QueryParameter { case by, ticket }
 
 /// Writes each message into a directory as two files: `ID.json` with the envelope and its state, and `ID.eml` with the content.
 final class ExportWriter {
@@ -40,10 +40,10 @@ final class ExportWriter {
     }
 
     private let directory: String
-    private(set) var written = 0
-    var skipped = 0
-    private var incomplete = 0
-    private var view: Query<ViewParameter> = [.by: invoker]
+    private(set) var writtenCount = 0
+    var skippedCount = 0
+    private var incompleteCount = 0
+    private var auditQuery: Query<ContentAuditParameter> = [.by: operatorName]
     private let encoder = JSONEncoder()
 
     init(_ directory: String) throws(CommandFailure) {
@@ -55,7 +55,7 @@ final class ExportWriter {
     }
 
     /// Has the node audit the export of these messages in one entry.
-    func announce(_ messages: [MessageAnswer], to client: AdminClient) throws {
+    func reportExport(_ messages: [MessageAnswer], to client: AdminClient) throws {
         struct Request: Encodable {
             let ids: [String]
             let by: String
@@ -63,28 +63,30 @@ final class ExportWriter {
         struct Response: Decodable { let ticket: String }
         guard !messages.isEmpty else { return }
         let endpoint = Endpoint<Attribution, Response>.post("queue/export", .operate, audit: "queue view")
-        let body = Array(try encoder.encode(Request(ids: messages.map(\.id), by: invoker)))
+        let body = Array(try encoder.encode(Request(ids: messages.map(\.id), by: operatorName)))
         // Older nodes lack the route. The export also works without a ticket.
-        view[.ticket] = try? client.call(endpoint, json: body).ticket
+        auditQuery[.ticket] = try? client.call(endpoint, json: body).ticket
     }
 
     /// Fetches a queued message from the cluster, and writes its `.eml` and `.json` files.
     func write(_ message: MessageAnswer, from client: AdminClient) throws {
         // The content is worth exporting even if this fails. `finish` reports how many messages were exported without `stored`.
-        let stored = try? client.call(Endpoints.storedMessage[message.id].appending(view))
+        let stored = try? client.call(Endpoints.storedMessage[message.id].appending(auditQuery))
         try write(
-            message, stored: stored, content: client.bytes(from: Endpoints.messageContent[message.id].appending(view)))
+            message, stored: stored,
+            content: client.bytes(from: Endpoints.messageContent[message.id].appending(auditQuery)))
     }
 
     func write(_ message: MessageAnswer, stored: BackupMessage?, content: [UInt8]) throws {
-        if stored == nil { incomplete += 1 }
+        if stored == nil { incompleteCount += 1 }
         // Write the content first, so that an envelope file implies a complete message.
-        try put("\(message.id).eml", content)
-        try put("\(message.id).json", Array(try encoder.encode(ExportedMessage(message, stored: stored))) + [0x0a])
-        written += 1
+        try writeExportFile("\(message.id).eml", content)
+        try writeExportFile(
+            "\(message.id).json", Array(try encoder.encode(ExportedMessage(message, stored: stored))) + [0x0a])
+        writtenCount += 1
     }
 
-    func put(_ name: String, _ bytes: [UInt8]) throws(CommandFailure) {
+    func writeExportFile(_ name: String, _ bytes: [UInt8]) throws(CommandFailure) {
         let path = "\(directory)/\(name)"
         guard FileContent.write(bytes, to: path) else {
             throw CommandFailure("\(path): \(String(cString: strerror(errno)))")
@@ -96,19 +98,22 @@ final class ExportWriter {
     }
 
     func finish(json: Bool, remaining: Int = 0) {
-        if incomplete > 0 {
-            Output.error(
-                "warning: the list, tags and options of \(counted(incomplete, "message")) could not be read, as from a node "
+        if incompleteCount > 0 {
+            Output.writeError(
+                "warning: the list, tags and options of \(countWithNoun(incompleteCount, "message")) could not be read, as from a node "
                     + "before 0.3.0; after an import, unsubscribes will not apply to that mail")
         }
         if json {
-            let answer = Answer(directory: directory, remaining: remaining, skipped: skipped, written: written)
+            let answer = Answer(
+                directory: directory, remaining: remaining, skipped: skippedCount, written: writtenCount)
             if let data = try? encoder.encode(answer) { Output.write(Array(data) + [0x0a]) }
             return
         }
-        var text = "\(counted(written, "message")) written to \(directory)"
-        if skipped > 0 { text += ", \(grouped(skipped)) left the queue during the export" }
-        if remaining > 0 { text += "; \(grouped(remaining)) more match: export them with filters such as --older-than" }
-        Output.line(text)
+        var text = "\(countWithNoun(writtenCount, "message")) written to \(directory)"
+        if skippedCount > 0 { text += ", \(groupedDigits(skippedCount)) left the queue during the export" }
+        if remaining > 0 {
+            text += "; \(groupedDigits(remaining)) more match: export them with filters such as --older-than"
+        }
+        Output.writeLine(text)
     }
 }

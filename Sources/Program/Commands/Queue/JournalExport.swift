@@ -18,7 +18,7 @@ let journalCommands = [
 ]
 
 private func exportJournals(_ arguments: Arguments) async throws -> Int32 {
-    let directory = try arguments.plain(1...1, "one output directory")[0]
+    let directory = try arguments.positionals(1...1, "one output directory")[0]
     let queue: OfflineQueue
     do {
         queue = try OfflineQueue(
@@ -26,20 +26,20 @@ private func exportJournals(_ arguments: Arguments) async throws -> Int32 {
     } catch let error as FileError {
         throw CommandFailure(error.description)
     }
-    var damage = queue.damage
+    var damage = queue.damageDescriptions
     let writer = try ExportWriter(directory)
     for (index, entry) in queue.entries.enumerated() {
         var answer = MessageAnswer(entry.status, at: queue.time, owner: nil)
         if entry.isUncertain { answer.uncertain = true }
         if let content = try? queue.content(of: entry) {
-            try writer.write(answer, stored: entry.stored, content: content)
+            try writer.write(answer, stored: entry.backupMessage, content: content)
         } else {
-            writer.skipped += 1
+            writer.skippedCount += 1
             damage.append("\(entry.status.id): its content cannot be read")
         }
         writer.showProgress(index + 1, of: queue.entries.count)
     }
-    for line in damage { Output.error("damaged: \(line)") }
+    for line in damage { Output.writeError("damaged: \(line)") }
     writer.finish(json: arguments.has("json"))
     return damage.isEmpty ? 0 : 1
 }

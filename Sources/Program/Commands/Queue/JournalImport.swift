@@ -20,7 +20,7 @@ private struct ImportCounts: Codable {
 }
 
 private func importMessages(_ arguments: Arguments) async throws -> Int32 {
-    let directory = try arguments.plain(1...1, "one directory with exported messages")[0]
+    let directory = try arguments.positionals(1...1, "one directory with exported messages")[0]
     let client = try AdminClient(arguments)
     let names: [String]
     do throws(FileError) {
@@ -40,7 +40,7 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
             let path = "\(directory)/\(name)"
             guard let request = try importRequest(path) else { continue }
             if request.stored == nil, !exchange(&hasWarned, with: true) {
-                Output.error(
+                Output.writeError(
                     "warning: \(name) has no \"stored\" key; such mail loses its list, tags and options, "
                         + "so unsubscribes do not apply to it")
             }
@@ -52,16 +52,16 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
             } else {
                 figures.held += 1
             }
-        } catch let failure as CommandFailure where failure.code != 3 {
-            Output.error("\(name): \(failure.text)")
+        } catch let failure as CommandFailure where failure.exitStatus != 3 {
+            Output.writeError("\(name): \(failure.text)")
             figures.failed += 1
         }
     }
-    try arguments.output(figures) {
-        let held = figures.held > 0 ? ", \(grouped(figures.held)) held: baton queue list --state held" : ""
-        let repeated = figures.repeated > 0 ? ", \(grouped(figures.repeated)) skipped as already imported" : ""
-        let failed = figures.failed > 0 ? ", \(grouped(figures.failed)) failed" : ""
-        Output.line("\(counted(figures.queued, "message")) queued\(repeated)\(held)\(failed)")
+    try arguments.printResult(figures) {
+        let held = figures.held > 0 ? ", \(groupedDigits(figures.held)) held: baton queue list --state held" : ""
+        let repeated = figures.repeated > 0 ? ", \(groupedDigits(figures.repeated)) skipped as already imported" : ""
+        let failed = figures.failed > 0 ? ", \(groupedDigits(figures.failed)) failed" : ""
+        Output.writeLine("\(countWithNoun(figures.queued, "message")) queued\(repeated)\(held)\(failed)")
     }
     return figures.failed == 0 ? 0 : 1
 }
@@ -70,7 +70,7 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
 private func importRequest(_ path: String) throws -> ImportRequest? {
     let file: ExportedMessage
     do {
-        file = try JSONDecoder().decode(ExportedMessage.self, from: Data(try FileContent.require(path)))
+        file = try JSONDecoder().decode(ExportedMessage.self, from: Data(try FileContent.readOrThrow(path)))
     } catch DecodingError.typeMismatch(_, let context) where !context.codingPath.isEmpty {
         let key = context.codingPath.map(\.stringValue).joined(separator: ".")
         throw CommandFailure("not a message exported by baton: \(key): \(context.debugDescription)")
@@ -81,7 +81,7 @@ private func importRequest(_ path: String) throws -> ImportRequest? {
     let finished: Set = ["delivered", "failed", "cancelled", "expired"]
     let recipients = message.recipients.filter { !finished.contains($0.state) }
     guard !recipients.isEmpty else { return nil }
-    let content = try FileContent.require(path.dropLast(".json".count) + ".eml")
+    let content = try FileContent.readOrThrow(path.dropLast(".json".count) + ".eml")
     var request = ImportRequest(
         id: message.id, sender: message.sender, recipients: recipients.map(\.address),
         content: Data(FileContent.withCRLF(content)))

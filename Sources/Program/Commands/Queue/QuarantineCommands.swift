@@ -17,11 +17,11 @@ let quarantineCommands = [
     CommandSpec(
         ["quarantine", "release"], "lets a quarantined item continue", arguments: "ID",
         options: AdminClient.options, examples: ["baton quarantine release 01JD3X"]
-    ) { try decide(Endpoints.releaseQuarantined, $0) },
+    ) { try submitDecision(Endpoints.releaseQuarantined, $0) },
     CommandSpec(
         ["quarantine", "cancel"], "cancels a quarantined item", arguments: "ID",
         options: AdminClient.options, examples: ["baton quarantine cancel 01JD3X"]
-    ) { try decide(Endpoints.cancelQuarantined, $0) },
+    ) { try submitDecision(Endpoints.cancelQuarantined, $0) },
 ]
 
 private func validated(_ id: String) throws(UsageError) -> String {
@@ -32,7 +32,7 @@ private func validated(_ id: String) throws(UsageError) -> String {
 }
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     return try AdminClient(arguments).show(Endpoints.quarantine, arguments) { answer in
         var table = TextTable(["ID", "KIND", "CRASHED", "NODES", "STATE"].map { ($0, .left) })
         for item in answer.items {
@@ -41,12 +41,12 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
                 item.crashes.map(\.node).joined(separator: ","), item.state,
             ])
         }
-        (answer.items.isEmpty ? ["nothing is quarantined"] : table.lines).forEach(Output.line)
+        (answer.items.isEmpty ? ["nothing is quarantined"] : table.lines).forEach(Output.writeLine)
     }
 }
 
 private func show(_ arguments: Arguments) async throws -> Int32 {
-    let id = try validated(arguments.plain(1...1, "one id")[0])
+    let id = try validated(arguments.positionals(1...1, "one id")[0])
     return try AdminClient(arguments).show(Endpoints.quarantinedItem[id], arguments) { item in
         let name = item.kind == "none" ? "crash" : item.kind
         var lines = ["\(name) \(item.id)\(item.client.map { " from \($0)" } ?? ""): \(item.state)"]
@@ -61,13 +61,15 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
         if let command = ["message": "trace", "broadcast": "broadcast show"][item.kind] {
             lines += ["", "details: baton \(command) \(item.id)"]
         }
-        lines.forEach(Output.line)
+        lines.forEach(Output.writeLine)
     }
 }
 
-private func decide(_ endpoint: Endpoint<QuarantineDecision, DoneAnswer>, _ arguments: Arguments) throws -> Int32 {
-    let id = try validated(arguments.plain(1...1, "one id")[0])
-    return try AdminClient(arguments).perform(endpoint[id], QuarantineDecision(by: invoker), arguments)
+private func submitDecision(_ endpoint: Endpoint<QuarantineDecision, DoneAnswer>, _ arguments: Arguments) throws
+    -> Int32
+{
+    let id = try validated(arguments.positionals(1...1, "one id")[0])
+    return try AdminClient(arguments).perform(endpoint[id], QuarantineDecision(by: operatorName), arguments)
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
@@ -75,7 +77,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         var directory: String
         var files: [String]
     }
-    let words = try arguments.plain(2...2, "an id and an output directory")
+    let words = try arguments.positionals(2...2, "an id and an output directory")
     let client = try AdminClient(arguments)
     let record = try client.bytes(from: Endpoints.quarantinedItem[validated(words[0])])
     let item: QuarantineAnswer.Item = try client.decode(record)
@@ -83,18 +85,20 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     var answer = Answer(directory: words[1], files: ["\(item.id).crash.json"])
     if item.kind == "broadcast" {
         answer.files.append("\(item.id).broadcast.json")
-        try writer.put(answer.files[1], client.bytes(from: Endpoints.broadcast[item.id]))
+        try writer.writeExportFile(answer.files[1], client.bytes(from: Endpoints.broadcast[item.id]))
     } else if item.kind == "message" {
         let queued = try client.call(Endpoints.queue.query(.id, item.id))
         for message in queued.messages {
             try writer.write(message, from: client)
             answer.files += ["\(item.id).eml", "\(item.id).json"]
         }
-        if queued.messages.isEmpty { Output.error("the message is no longer queued, so its content is not exported") }
+        if queued.messages.isEmpty {
+            Output.writeError("the message is no longer queued, so its content is not exported")
+        }
     }
-    try writer.put(answer.files[0], record)
-    try arguments.output(answer) {
-        Output.line("written to \(answer.directory): \(answer.files.joined(separator: ", "))")
+    try writer.writeExportFile(answer.files[0], record)
+    try arguments.printResult(answer) {
+        Output.writeLine("written to \(answer.directory): \(answer.files.joined(separator: ", "))")
     }
     return 0
 }
@@ -106,8 +110,8 @@ extension AdminClient {
         guard let item = try? call(Endpoints.quarantinedItem[id]), !item.cancelled else {
             return
         }
-        Output.line("\nquarantined after a crash; see: baton quarantine show \(item.id)")
-        Output.line("to release it, run: baton quarantine release \(item.id)")
+        Output.writeLine("\nquarantined after a crash; see: baton quarantine show \(item.id)")
+        Output.writeLine("to release it, run: baton quarantine release \(item.id)")
     }
 }
 

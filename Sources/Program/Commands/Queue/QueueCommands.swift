@@ -4,7 +4,7 @@ internal import Glibc
 internal import NodeServices
 internal import QueueControl
 
-private let filters = [
+private let filterOptions = [
     OptionSpec("to", "TEXT", "by recipient: an exact address, an exact @domain, or a substring"),
     OptionSpec("from", "TEXT", "by sender, matched like --to; '<>' selects bounces"),
     OptionSpec("user", "NAME", "submitted by this user"),
@@ -21,7 +21,7 @@ let queueCommands =
     [
         CommandSpec(
             ["queue", "list"], "lists queued messages, oldest first", arguments: "[ID…]",
-            options: filters + [
+            options: filterOptions + [
                 OptionSpec("limit", "100", "the maximum number of messages to list (up to 10000)"),
                 OptionSpec("after", "ID", "starts after this message"),
             ]
@@ -38,31 +38,31 @@ let queueCommands =
             options: [
                 OptionSpec("by", "to", "group by: to, destination (domain and state), from, upstream, state or reply"),
                 OptionSpec("limit", "20", "the maximum number of rows"),
-            ] + filters + AdminClient.options,
+            ] + filterOptions + AdminClient.options,
             examples: ["baton queue summary --by reply --to @gmail.com"], run: summary),
         CommandSpec(
             ["queue", "export"], "writes queued messages to a directory, as JSON and .eml",
             arguments: "DIR [ID…]",
-            options: filters + [OptionSpec("all", nil, "selects every message")] + AdminClient.options,
+            options: filterOptions + [OptionSpec("all", nil, "selects every message")] + AdminClient.options,
             examples: ["baton queue export /tmp/out --to @example.net"], run: export),
-    ] + actions + ruleCommands
+    ] + actionCommands + ruleCommands
 
-private let actions = [
-    action("retry", "attempts delivery now; held messages stay held"),
-    action("hold", "keeps messages from being sent until they are released"),
-    action("release", "releases held messages for immediate delivery"),
-    action("cancel", "removes messages without notifying the sender"),
-    action("restore", "restores messages cancelled in the last 24 hours"),
-    action("bounce", "fails messages and sends the sender a bounce"),
-    action(
+private let actionCommands = [
+    queueActionCommand("retry", "attempts delivery now; held messages stay held"),
+    queueActionCommand("hold", "keeps messages from being sent until they are released"),
+    queueActionCommand("release", "releases held messages for immediate delivery"),
+    queueActionCommand("cancel", "removes messages without notifying the sender"),
+    queueActionCommand("restore", "restores messages cancelled in the last 24 hours"),
+    queueActionCommand("bounce", "fails messages and sends the sender a bounce"),
+    queueActionCommand(
         "resend", "sends unconfirmed mail through another upstream",
         example: "baton queue resend --unconfirmed --upstream ses --dry-run"),
-    action(
+    queueActionCommand(
         "redirect", "reroutes messages until their next delivery result",
         example: "baton queue redirect --to-domain example.net --upstream ses --until 2d"),
 ]
 
-private func action(_ verb: String, _ summary: String, example: String? = nil) -> CommandSpec {
+private func queueActionCommand(_ verb: String, _ summary: String, example: String? = nil) -> CommandSpec {
     let isRedirect = verb == "redirect"
     var own: [OptionSpec] = []
     if ["hold", "release", "redirect"].contains(verb) { own += ruleOptions.prefix(verb == "release" ? 1 : 2) }
@@ -74,7 +74,7 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
     }
     if isRedirect { own.append(OptionSpec("off", nil, "with --to-domain: removes the redirect rule")) }
     // For `redirect`, `--upstream` names the target and is not a filter.
-    let chosen = filters.map { option in
+    let chosen = filterOptions.map { option in
         guard isRedirect, option.name == "upstream" else { return option }
         return OptionSpec("upstream", "NAME", "the upstream to send the messages through")
     }
@@ -90,14 +90,14 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
             "baton queue \(verb) 01JD9Q4X7M2T\(isRedirect ? " --upstream ses" : "")",
             example ?? "baton queue \(verb) --to @example.net --dry-run",
         ],
-        run: { try await act(verb, $0) })
+        run: { try await performQueueAction(verb, $0) })
 }
 
 private func query(_ arguments: Arguments, ids: [String] = []) throws -> Query<QueueParameter> {
     _ = try arguments.duration("older-than")
     var query: Query<QueueParameter> = arguments.query(
         .to, .from, .user, .client, .messageId, .upstream, .olderThan)
-    query[.state] = try arguments.text("state").map(StateWords.queueFilter)
+    query[.state] = try arguments.text("state").map(MailStateNames.queueFilter)
     query[.provider] = arguments.text("at")
     query[.uncertain] = arguments.has("uncertain") ? "1" : nil
     query[all: .id] = ids
@@ -106,16 +106,17 @@ private func query(_ arguments: Arguments, ids: [String] = []) throws -> Query<Q
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
-    let endpoint = try Endpoints.queue.query(query(arguments, ids: arguments.plain))
+    let endpoint = try Endpoints.queue.query(query(arguments, ids: arguments.positionals))
         .query([.limit: String(limit), .after: arguments.text("after")])
     return try AdminClient(arguments).show(endpoint, arguments) { Output.write(QueueText.list($0)) }
 }
 
 private func show(_ arguments: Arguments) async throws -> Int32 {
-    let id = try arguments.plain(1...1, "one message id")[0]
+    let id = try arguments.positionals(1...1, "one message id")[0]
     let client = try AdminClient(arguments)
     guard !arguments.has("raw") else {
-        Output.write(try client.bytes(from: Endpoints.messageContent[id].appending([ViewParameter.by: invoker])))
+        Output.write(
+            try client.bytes(from: Endpoints.messageContent[id].appending([ContentAuditParameter.by: operatorName])))
         return 0
     }
     return try client.show(Endpoints.message[id], arguments) { message in
@@ -125,7 +126,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func summary(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 20
     let client = try AdminClient(arguments)
     let endpoint = try Endpoints.queueSummary.query(.by, arguments.text("by") ?? "to").query(query(arguments))
@@ -134,10 +135,10 @@ private func summary(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
-    if let result = try actOnDestination(verb, arguments) { return result }
+private func performQueueAction(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
+    if let result = try changeDestinationRule(verb, arguments) { return result }
     if verb == "release", let result = try releaseSender(arguments) { return result }
-    var request = try selection(verb, arguments)
+    var request = try actionRequest(verb, arguments)
     let client = try AdminClient(arguments)
     let isBulk = request.ids == nil
     let mustAsk = isBulk && !arguments.has("yes")
@@ -150,10 +151,10 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
     if arguments.has("dry-run") || mustAsk {
         request.dryRun = true
         let answer = try client.call(Endpoints.queueAction, request)
-        if arguments.has("dry-run") { return try report(answer, arguments, QueueText.selection(answer)) }
-        Output.error(QueueText.selection(answer) + "")
+        if arguments.has("dry-run") { return try report(answer, arguments, QueueText.bulkActionPreview(answer)) }
+        Output.writeError(QueueText.bulkActionPreview(answer) + "")
         guard answer.matched > 0 else { return 1 }
-        guard Output.confirmChange("\(verb) \(counted(answer.matched, "message"))?") else { return 1 }
+        guard Output.confirmChange("\(verb) \(countWithNoun(answer.matched, "message"))?") else { return 1 }
         request.dryRun = false
     }
     let answer = try client.call(Endpoints.queueAction, request)
@@ -172,11 +173,11 @@ private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
 }
 
 private func report(_ answer: ActionAnswer, _ arguments: Arguments, _ text: String) throws -> Int32 {
-    try arguments.output(answer) { Output.write(text) }
+    try arguments.printResult(answer) { Output.write(text) }
     return answer.matched > 0 && answer.outcomes.keys.allSatisfy { $0 == "done" } ? 0 : 1
 }
 
-private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionRequest {
+private func actionRequest(_ verb: String, _ arguments: Arguments) throws -> ActionRequest {
     var request = ActionRequest(verb: verb)
     var filter = ActionRequest.Filter()
     filter.to = arguments.text("to")
@@ -191,15 +192,15 @@ private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionR
     } else {
         filter.upstream = arguments.text("upstream")
     }
-    filter.state = try arguments.text("state").map(StateWords.queueFilter)
-    if verb == "resend", arguments.plain.isEmpty, !arguments.has("unconfirmed") || filter.upstream == nil {
+    filter.state = try arguments.text("state").map(MailStateNames.queueFilter)
+    if verb == "resend", arguments.positionals.isEmpty, !arguments.has("unconfirmed") || filter.upstream == nil {
         throw UsageError("expected --unconfirmed --upstream NAME, or message ids")
     }
     filter.olderThan = arguments.text("older-than")
     if arguments.has("uncertain") { filter.uncertain = true }
     _ = try arguments.duration("older-than")
     if !filter.isEmpty { request.filter = filter }
-    if !arguments.plain.isEmpty { request.ids = arguments.plain }
+    if !arguments.positionals.isEmpty { request.ids = arguments.positionals }
     if arguments.has("all") { request.all = true }
     guard request.ids != nil || request.filter != nil || request.all == true else {
         throw UsageError("expected message ids, filters such as --to @example.net, or --all")
@@ -207,38 +208,38 @@ private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionR
     if request.all == true, request.ids != nil { throw UsageError("--all cannot be combined with message IDs") }
     if arguments.has("now") { request.now = true }
     request.reason = arguments.text("reason")
-    request.by = invoker
+    request.by = operatorName
     return request
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
-    guard let directory = arguments.plain.first else { throw UsageError("expected an output directory") }
-    let selection = try query(arguments, ids: Array(arguments.plain.dropFirst()))
+    guard let directory = arguments.positionals.first else { throw UsageError("expected an output directory") }
+    let selection = try query(arguments, ids: Array(arguments.positionals.dropFirst()))
     guard !selection.items.isEmpty || arguments.has("all") else { throw UsageError("expected ids, filters, or --all") }
     let client = try AdminClient(arguments)
     let endpoint = Endpoints.queue.query(selection).query(.limit, "10000")
     var page = try client.call(endpoint)
     let (writer, total) = (try ExportWriter(directory), page.matched)
     while true {
-        try writer.announce(page.messages, to: client)
+        try writer.reportExport(page.messages, to: client)
         for message in page.messages {
             do {
                 try writer.write(message, from: client)
-            } catch let failure as CommandFailure where failure.code == 1 {
+            } catch let failure as CommandFailure where failure.exitStatus == 1 {
                 // The message left the queue after it was listed.
-                writer.skipped += 1
+                writer.skippedCount += 1
             }
-            writer.showProgress(writer.written + writer.skipped, of: total)
+            writer.showProgress(writer.writtenCount + writer.skippedCount, of: total)
         }
         // Stop at the initial total, so that newly arriving mail cannot keep the export running.
-        guard let next = page.next, writer.written + writer.skipped < total else { break }
+        guard let next = page.next, writer.writtenCount + writer.skippedCount < total else { break }
         let following = try client.call(endpoint.query(.after, next))
         // Stop if the set of responding nodes changes: the messages of a node that missed a page would be missing.
         guard following.silent == page.silent else { break }
         page = following
     }
     if !page.silent.isEmpty {
-        Output.error("warning: mail that is only on \(listed(page.silent)) is missing: no response")
+        Output.writeError("warning: mail that is only on \(formatList(page.silent)) is missing: no response")
     }
     writer.finish(json: arguments.has("json"), remaining: page.matched - page.messages.count)
     return 0

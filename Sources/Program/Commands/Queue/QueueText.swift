@@ -17,8 +17,8 @@ enum QueueText {
             let reply = first.map { $0.lastReply.isEmpty ? "" : ": \($0.lastReply)" } ?? ""
             let mark = message.uncertain ? "uncertain" : ""
             table.add([
-                message.id, span(message.ageSeconds), ByteCount(bytes: message.bytes).description,
-                grouped(first?.tries ?? 0),
+                message.id, formatSeconds(message.ageSeconds), ByteCount(bytes: message.bytes).description,
+                groupedDigits(first?.tries ?? 0),
                 [state(message), mark].filter { !$0.isEmpty }.joined(separator: ", "),
                 (first?.address ?? "") + more + reply,
             ])
@@ -26,16 +26,16 @@ enum QueueText {
         let rest = answer.matched - answer.messages.count
         let remedy =
             answer.next.map { "add a filter, or continue with --after \($0)" } ?? "raise --limit, or add a filter"
-        let tail = rest > 0 ? "and \(grouped(rest)) more: \(remedy)\n" : ""
+        let tail = rest > 0 ? "and \(groupedDigits(rest)) more: \(remedy)\n" : ""
         return table.text + tail + silentNodesLine(answer.silent)
     }
 
     static func message(_ message: MessageAnswer) -> String {
         var lines = [
-            "\(message.id)  \(sender(message)) to \(counted(message.recipients.count, "recipient")) · "
+            "\(message.id)  \(sender(message)) to \(countWithNoun(message.recipients.count, "recipient")) · "
                 + "\(ByteCount(bytes: message.bytes))\(message.messageId.isEmpty ? "" : " · \(printable(message.messageId))")",
-            "accepted \(message.accepted) (\(span(message.ageSeconds)) ago) · journal \(message.journal.suffix(4)) "
-                + "owned by \(message.owner ?? "no node") · \(counted(message.attempts, "attempt"))",
+            "accepted \(message.accepted) (\(formatSeconds(message.ageSeconds)) ago) · journal \(message.journal.suffix(4)) "
+                + "owned by \(message.owner ?? "no node") · \(countWithNoun(message.attempts, "attempt"))",
         ]
         if message.uncertain {
             lines.append(
@@ -48,7 +48,8 @@ enum QueueText {
         for recipient in message.recipients {
             let due = recipient.due.map { recipient.state == "scheduled" ? date($0) : "\($0.dropFirst(11).prefix(8))Z" }
             table.add([
-                recipient.address, StateWords.word(forQueue: recipient.state), grouped(recipient.tries),
+                recipient.address, MailStateNames.displayName(forQueue: recipient.state),
+                groupedDigits(recipient.tries),
                 recipient.upstream.isEmpty ? "-" : recipient.upstream, due ?? "-",
             ])
         }
@@ -56,7 +57,7 @@ enum QueueText {
         let replies = message.recipients.filter { !$0.lastReply.isEmpty }
         if !replies.isEmpty { lines.append("") }
         for recipient in replies {
-            lines += folded("\(recipient.address): \(recipient.lastReply)", TextTable.width)
+            lines += wordWrapped("\(recipient.address): \(recipient.lastReply)", TextTable.width)
         }
         return lines.joined(separator: "\n") + "\n"
     }
@@ -68,29 +69,31 @@ enum QueueText {
             (answer.by.uppercased(), .left),
         ])
         for row in answer.rows.prefix(limit) {
-            let key = answer.by == "state" ? StateWords.word(forQueue: row.key) : row.key
+            let key = answer.by == "state" ? MailStateNames.displayName(forQueue: row.key) : row.key
             table.add([
-                grouped(row.messages), grouped(row.recipients), ByteCount(bytes: row.bytes).description,
-                span(row.oldestSeconds), row.state.map { "\(key)  \($0)" } ?? key,
+                groupedDigits(row.messages), groupedDigits(row.recipients), ByteCount(bytes: row.bytes).description,
+                formatSeconds(row.oldestSeconds), row.state.map { "\(key)  \($0)" } ?? key,
             ])
         }
         var text = table.lines.joined(separator: "\n") + "\n"
-        if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
+        if answer.rows.count > limit { text += "and \(groupedDigits(answer.rows.count - limit)) more: raise --limit\n" }
         if answer.counted < answer.matched {
-            text += "counted only the oldest \(grouped(answer.counted)) of \(grouped(answer.matched)) messages\n"
+            text +=
+                "counted only the oldest \(groupedDigits(answer.counted)) of \(groupedDigits(answer.matched)) messages\n"
         }
         return text + silentNodesLine(answer.silent)
     }
 
     /// Previews a bulk action with the number of matches and three samples.
-    static func selection(_ answer: ActionAnswer) -> String {
-        var text = "\(answer.verb): \(counted(answer.matched, "message"))\(answer.matched > 0 ? ", such as" : "")\n"
+    static func bulkActionPreview(_ answer: ActionAnswer) -> String {
+        var text =
+            "\(answer.verb): \(countWithNoun(answer.matched, "message"))\(answer.matched > 0 ? ", such as" : "")\n"
         for sample in answer.samples {
             let recipients = sample.matchedRecipients ?? sample.recipients.map(\.address)
             let to = recipients.first ?? "nobody"
             let more = recipients.count > 1 ? " +\(recipients.count - 1)" : ""
             let line =
-                "  \(sample.id)  \(span(sample.ageSeconds)) old, \(StateWords.word(forQueue: sample.state)), \(sender(sample)) to \(to)\(more)"
+                "  \(sample.id)  \(formatSeconds(sample.ageSeconds)) old, \(MailStateNames.displayName(forQueue: sample.state)), \(sender(sample)) to \(to)\(more)"
             text += printable(line) + "\n"
         }
         if answer.verb == "resend", answer.matched > 0 {
@@ -110,12 +113,14 @@ enum QueueText {
             "undecided": "unconfirmed, because the journal changed owner: check with baton trace ID",
             "noAnswer": "unconfirmed, because a node did not respond: check with baton trace ID",
         ]
-        let parts = answer.outcomes.sorted { $0.key < $1.key }.map { "\(grouped($0.value)) \(words[$0.key] ?? $0.key)" }
+        let parts = answer.outcomes.sorted { $0.key < $1.key }.map {
+            "\(groupedDigits($0.value)) \(words[$0.key] ?? $0.key)"
+        }
         var text = "\(answer.verb): \(parts.isEmpty ? "no message matches" : parts.joined(separator: " · "))\n"
         if answer.verb == "restore", answer.outcomes["done"] != nil {
             text += "mail that was held when it was cancelled is held again: baton queue release sends it\n"
         }
-        if answer.remaining > 0 { text += "\(grouped(answer.remaining)) more match: run the command again\n" }
+        if answer.remaining > 0 { text += "\(groupedDigits(answer.remaining)) more match: run the command again\n" }
         return text + silentNodesLine(answer.silent)
     }
 
@@ -124,7 +129,7 @@ enum QueueText {
     /// The state for a table cell. For a scheduled message, it is the time at which it is due.
     private static func state(_ message: MessageAnswer) -> String {
         guard message.state == "scheduled", let due = message.due else {
-            return StateWords.word(forQueue: message.state)
+            return MailStateNames.displayName(forQueue: message.state)
         }
         return "until \(date(due))"
     }

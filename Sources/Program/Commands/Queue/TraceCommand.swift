@@ -11,7 +11,7 @@ let traceCommands = [
 ]
 
 private func trace(_ arguments: Arguments) async throws -> Int32 {
-    let id = try arguments.plain(1...1, "one message id")[0]
+    let id = try arguments.positionals(1...1, "one message id")[0]
     let client = try AdminClient(arguments)
     guard arguments.has("dialogue") else {
         return try client.show(Endpoints.trace[id], arguments) { trace in Output.write(TraceText.text(trace)) }
@@ -24,8 +24,11 @@ private func trace(_ arguments: Arguments) async throws -> Int32 {
 enum TraceText {
     static func text(_ trace: TraceAnswer) -> String {
         let isPiped = Output.columns == nil
-        var lines = folded(headline(trace), isPiped ? .max : TextTable.width)
-        lines += isPiped ? [verdict(trace).joined(separator: " · ")] : wrapped(verdict(trace), lead: "", indent: "")
+        var lines = wordWrapped(headline(trace), isPiped ? .max : TextTable.width)
+        lines +=
+            isPiped
+            ? [outcomeSummaryParts(trace).joined(separator: " · ")]
+            : wrapped(outcomeSummaryParts(trace), lead: "", indent: "")
         let nodeWidth = trace.events.map(\.node.count).reduce("NODE".count, max)
         func padded(_ node: String) -> String { node + String(repeating: " ", count: nodeWidth - node.count) }
         lines += ["", "TIME (UTC)    \(padded("NODE"))  WHAT"]
@@ -36,10 +39,10 @@ enum TraceText {
                 lines.append(String(day))
             }
             let node = padded(event.node)
-            let mark = event.mark.map { "[\(StateWords.word(forQueue: $0))]" } ?? ""
+            let mark = event.mark.map { "[\(MailStateNames.displayName(forQueue: $0))]" } ?? ""
             let left = "\(event.time.dropFirst(11).dropLast())  \(node)  "
             let room = TextTable.width - left.count - (mark.isEmpty ? 0 : mark.count + 2)
-            let what = folded(event.text, isPiped ? .max : room)
+            let what = wordWrapped(event.text, isPiped ? .max : room)
             for (index, part) in what.enumerated() {
                 let lead = index == 0 ? left : String(repeating: " ", count: left.count)
                 let isLast = index == what.count - 1
@@ -48,7 +51,7 @@ enum TraceText {
             }
         }
         lines.append("")
-        if trace.knownBy.count > 1 { lines.append("on the disks of \(listed(trace.knownBy))") }
+        if trace.knownBy.count > 1 { lines.append("on the disks of \(formatList(trace.knownBy))") }
         if !trace.silent.isEmpty { lines.append("no response from: \(trace.silent.joined(separator: ", "))") }
         lines.append("SMTP dialogue: baton trace \(trace.id) --dialogue  ·  as JSON: --json")
         return lines.joined(separator: "\n") + "\n"
@@ -87,14 +90,16 @@ enum TraceText {
         return text
     }
 
-    private static func verdict(_ trace: TraceAnswer) -> [String] {
+    private static func outcomeSummaryParts(_ trace: TraceAnswer) -> [String] {
         var parts = ["delivered \(trace.delivered) of \(trace.recipients.count)"]
         // The state is omitted if every recipient is delivered.
         if trace.delivered < trace.recipients.count || !trace.finished {
-            parts.append(trace.finished ? "finished" : StateWords.word(forQueue: trace.message?.state ?? "unfinished"))
+            parts.append(
+                trace.finished ? "finished" : MailStateNames.displayName(forQueue: trace.message?.state ?? "unfinished")
+            )
         }
-        if let last = lastDelivery(trace) { parts.append("last delivery \(last) after acceptance") }
-        if trace.takeovers > 0 { parts.append("survived \(counted(trace.takeovers, "takeover"))") }
+        if let last = timeToLastDelivery(trace) { parts.append("last delivery \(last) after acceptance") }
+        if trace.takeovers > 0 { parts.append("survived \(countWithNoun(trace.takeovers, "takeover"))") }
         if let feedback = trace.feedback {
             if feedback.delivered > 0 { parts.append("\(feedback.delivered) confirmed") }
             if feedback.bounced > 0 { parts.append("\(feedback.bounced) bounced after 250") }
@@ -105,7 +110,7 @@ enum TraceText {
         return parts
     }
 
-    private static func lastDelivery(_ trace: TraceAnswer) -> String? {
+    private static func timeToLastDelivery(_ trace: TraceAnswer) -> String? {
         guard let time = trace.events.last(where: { $0.mark == "delivered" }).flatMap({ WallTime(rfc3339: $0.time) }),
             let accepted = WallTime(rfc3339: trace.accepted)
         else { return nil }

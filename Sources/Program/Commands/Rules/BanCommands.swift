@@ -12,7 +12,7 @@ let banCommands = [
 ]
 
 private func listBans(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     return try AdminClient(arguments).show(Endpoints.bans, arguments) { answer in
         var table = TextTable([("ADDRESS", .left), ("UNTIL", .left), ("WHY", .left)])
         for ban in answer.bans { table.add([ban.address, "\(ban.until.prefix(16))Z", ban.reason]) }
@@ -22,13 +22,13 @@ private func listBans(_ arguments: Arguments) async throws -> Int32 {
 
 private func liftBans(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
-    var addresses = try arguments.plain(arguments.has("all") ? 0...0 : 1...1000, "addresses, or --all")
+    var addresses = try arguments.positionals(arguments.has("all") ? 0...0 : 1...1000, "addresses, or --all")
     if arguments.has("all") { addresses = try client.call(Endpoints.bans).bans.map(\.address) }
     guard !addresses.isEmpty else {
         let answer = DoneAnswer(text: "no address is banned")
-        try arguments.output(answer) { Output.line(answer.text) }
+        try arguments.printResult(answer) { Output.writeLine(answer.text) }
         return 0
     }
-    _ = try client.perform(Endpoints.liftBans, BansRequest(addresses, by: invoker), arguments)
+    _ = try client.perform(Endpoints.liftBans, BansRequest(addresses, by: operatorName), arguments)
     return 0
 }

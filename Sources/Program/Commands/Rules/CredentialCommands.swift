@@ -11,7 +11,7 @@ enum CredentialCommands: String {
         "sender", "ADDRESS", "a permitted sender: an address, a domain or '*'; may be repeated")
     private static let expiresOption = OptionSpec(
         "expires", "TIME", "when it stops working: a duration, a date, or never")
-    static let settings = [
+    static let settingOptions = [
         senderOption,
         OptionSpec("messages-per-hour", "N", "the cluster-wide limit on messages per hour; 0 removes it"),
         OptionSpec("recipients-per-hour", "N", "the cluster-wide limit on recipients per hour; 0 removes it"),
@@ -20,15 +20,15 @@ enum CredentialCommands: String {
         OptionSpec("network", "CIDR", "a network from which it may be used, or '*'; may be repeated"), expiresOption,
         OptionSpec("replace", nil, "changes an existing one; keeps what is not given"),
     ]
-    static let rotation = [
+    static let rotationOptions = [
         OptionSpec("keep", "7d", "how long all old secrets stay valid at most; 0 after a leak"),
         OptionSpec("finish", nil, "ends the old secrets, and creates no new one"), expiresOption,
         OptionSpec("take-over", nil, "reads the new secret from a prompt or a pipe"),
     ]
-    static let removal = [OptionSpec("hold", nil, "also holds its queued mail")]
+    static let removalOptions = [OptionSpec("hold", nil, "also holds its queued mail")]
 
     func add(_ arguments: Arguments) async throws -> Int32 {
-        let name = try arguments.plain(1...1, "one name")[0]
+        let name = try arguments.positionals(1...1, "one name")[0]
         guard ["sender", "replace", "ensure"].contains(where: arguments.has) else {
             throw UsageError(
                 "--sender is missing: give an address or domain that \(name) may send from, or '*' for any")
@@ -42,20 +42,20 @@ enum CredentialCommands: String {
 
     func remove(_ arguments: Arguments) async throws -> Int32 {
         let endpoint = self == .key ? Endpoints.removeKey : Endpoints.removeUser
-        let removed = try AdminClient(arguments).report(endpoint, posting: request(arguments), arguments) {
-            Output.line($0.text)
+        let removed = try AdminClient(arguments).callAndPrint(endpoint, posting: request(arguments), arguments) {
+            Output.writeLine($0.text)
         }
         return removed.done ? 0 : 1
     }
 
     func show(_ arguments: Arguments) async throws -> Int32 {
-        let name = try arguments.plain(1...1, "one name")[0]
+        let name = try arguments.positionals(1...1, "one name")[0]
         let client = try AdminClient(arguments)
         let all = try self == .key ? client.call(Endpoints.keys).keys : client.call(Endpoints.users).users
         guard let found = all.first(where: { $0.name == name }) else {
             throw CommandFailure("no \(self) is named \(name); see baton \(self) list")
         }
-        try arguments.output(found) {
+        try arguments.printResult(found) {
             var lines = [
                 "senders   " + found.senders.joined(separator: ", "),
                 "networks  " + (found.networks?.joined(separator: ", ") ?? "any"),
@@ -64,7 +64,7 @@ enum CredentialCommands: String {
                 "SMTP      \(self == .user || found.smtp == true ? "on" : "off")",
             ]
             if let word = found.bounceMail { lines.append("bounces   by mail \(word)") }
-            for line in lines + [""] + Self.table(found.secrets ?? []) { Output.line(printable(line)) }
+            for line in lines + [""] + Self.table(found.secrets ?? []) { Output.writeLine(printable(line)) }
         }
         return 0
     }
@@ -74,14 +74,14 @@ enum CredentialCommands: String {
     {
         let request = try request(arguments)
         return try AdminClient(arguments).show(endpoint, posting: request, arguments) { saved in
-            if let warning = saved.warning { Output.error("warning: \(warning)") }
-            for line in saved.secrets.map(Self.table) ?? [] { Output.error(line) }
+            if let warning = saved.warning { Output.writeError("warning: \(warning)") }
+            for line in saved.secrets.map(Self.table) ?? [] { Output.writeError(line) }
             if arguments.has("ensure"), saved.key ?? saved.password == nil { return }
             guard let id = saved.accessKeyId, let key = saved.key else {
-                return Output.line(saved.key ?? saved.password ?? "the \(self) \(saved.name) is saved")
+                return Output.writeLine(saved.key ?? saved.password ?? "the \(self) \(saved.name) is saved")
             }
-            Output.line("access key id      \(id)")
-            Output.line("secret access key  \(key)")
+            Output.writeLine("access key id      \(id)")
+            Output.writeLine("secret access key  \(key)")
         }
     }
 
@@ -104,11 +104,11 @@ enum CredentialCommands: String {
             guard ["on", "off"].contains(text) else { throw UsageError("--\(name): expected on or off, got \(text)") }
             return text == "on"
         }
-        var request = CredentialRequest(try arguments.plain(1...1, "one name")[0])
-        let limits = (self == .key && !arguments.has("replace") ? 1 : 0)...UsersFile.hourlyLimits.upperBound
+        var request = CredentialRequest(try arguments.positionals(1...1, "one name")[0])
+        let limits = (self == .key && !arguments.has("replace") ? 1 : 0)...UsersFile.hourlyLimitRange.upperBound
         request.messagesPerHour = try arguments.integer("messages-per-hour", in: limits)
         request.recipientsPerHour = try arguments.integer("recipients-per-hour", in: limits)
-        (request.senders, request.networks, request.by) = (list("sender"), list("network"), invoker)
+        (request.senders, request.networks, request.by) = (list("sender"), list("network"), operatorName)
         (request.priority, request.tracking) = (arguments.text("priority"), arguments.text("tracking"))
         (request.expires, request.keep) = (arguments.text("expires"), arguments.text("keep"))
         (request.ses, request.accessKeyId) = (flag("ses"), arguments.text("access-key-id"))

@@ -9,7 +9,7 @@ private let sesOptions = [
 let keyCommands = [
     CommandSpec(
         ["key", "add"], "creates or changes an API key for sending mail over HTTP", arguments: "NAME",
-        options: CredentialCommands.settings + sesOptions + [
+        options: CredentialCommands.settingOptions + sesOptions + [
             OptionSpec("smtp", "on|off", "whether the key also works as an SMTP password"),
             OptionSpec("bounce-mail", "WHEN", "bounce messages for its HTTP mail: on, off or default"),
             OptionSpec("take-over", nil, "imports the application's existing key from a prompt or a pipe"),
@@ -27,23 +27,23 @@ let keyCommands = [
         options: AdminClient.options, examples: ["baton key show shop"], run: CredentialCommands.key.show),
     CommandSpec(
         ["key", "rotate"], "replaces a key's secret; the old one stays valid for a time", arguments: "NAME",
-        options: CredentialCommands.rotation + sesOptions + AdminClient.options,
+        options: CredentialCommands.rotationOptions + sesOptions + AdminClient.options,
         examples: ["baton key rotate shop --keep 2d", "baton key rotate shop --finish"],
         run: CredentialCommands.key.rotate),
     CommandSpec(
         ["key", "remove"], "revokes an API key on every node within a second", arguments: "NAME",
-        options: CredentialCommands.removal + AdminClient.options,
+        options: CredentialCommands.removalOptions + AdminClient.options,
         examples: ["baton key remove shop"], run: CredentialCommands.key.remove),
 ]
 
 private func listKeys(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     return try AdminClient(arguments).show(Endpoints.keys, arguments, text: printKeys)
 }
 
 private func printKeys(_ answer: KeysAnswer) {
     guard !answer.keys.isEmpty else {
-        return Output.line("there are no API keys; to create one, run: baton key add NAME")
+        return Output.writeLine("there are no API keys; to create one, run: baton key add NAME")
     }
     var table = TextTable([
         ("NAME", .left), ("SENDERS", .left), ("SES", .left), ("AN HOUR", .right), ("SINCE", .left), ("PRIORITY", .left),

@@ -37,8 +37,8 @@ let reputationCommands =
 extension SenderRequest {
     fileprivate init(_ arguments: Arguments) throws {
         self.init()
-        by = invoker
-        _ = try arguments.plain(0...0, "options only")
+        by = operatorName
+        _ = try arguments.positionals(0...0, "options only")
         guard arguments.has("user") != arguments.has("client") else {
             throw UsageError("expected either --user or --client")
         }
@@ -59,13 +59,14 @@ private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
         question.dryRun = true
         let preview = try client.call(endpoint, question)
         let lines =
-            preview.holds + ["\(verb): \(counted(preview.matched, "message"))"] + preview.samples.map { "  " + $0 }
+            preview.holds + ["\(verb): \(countWithNoun(preview.matched, "message"))"]
+            + preview.samples.map { "  " + $0 }
         let text = lines.map { printable($0) }.joined(separator: "\n")
         if arguments.has("dry-run") {
-            try arguments.output(preview) { Output.line(text) }
+            try arguments.printResult(preview) { Output.writeLine(text) }
             return 0
         }
-        Output.error(text)
+        Output.writeError(text)
         try requireTerminal()
         guard Output.confirmChange("\(verb)?") else { return 1 }
     }
@@ -73,6 +74,6 @@ private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
     while (1..<left).contains(answer.remaining) {
         (left, answer) = (answer.remaining, try client.call(endpoint, request))
     }
-    try arguments.output(answer) { Output.line(answer.text) }
+    try arguments.printResult(answer) { Output.writeLine(answer.text) }
     return answer.done ? 0 : 1
 }

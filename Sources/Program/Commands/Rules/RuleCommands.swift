@@ -5,7 +5,7 @@ internal import NodeServices
 internal import Primitives
 internal import QueueControl
 
-private let subjects = [
+private let ruleScopeOptions = [
     OptionSpec("user", "NAME", "mail submitted by this user"),
     OptionSpec("from", "SENDER", "mail from an address, a domain, or '<>' for bounces"),
     OptionSpec("to-domain", "DOMAIN", "mail to a domain"),
@@ -21,7 +21,7 @@ let ruleOptions = [
 let ruleCommands = [
     CommandSpec(
         ["queue", "suspend"], "rejects or holds new mail, such as from a compromised account",
-        options: subjects + [
+        options: ruleScopeOptions + [
             OptionSpec("reject", nil, "rejects the mail (default); the reply is 550, or 450 with --until"),
             OptionSpec("hold", nil, "accepts the mail and holds it for an operator"),
             OptionSpec("until", "7d", "when the rule expires: a duration, a date, or 2026-12-01T12:00Z"),
@@ -35,14 +35,14 @@ let ruleCommands = [
             "baton queue suspend --from ann@example.com --hold --until 2d --reason 'look at it first'",
         ], run: suspend),
     CommandSpec(
-        ["queue", "resume"], "ends a suspension", options: subjects + AdminClient.options,
+        ["queue", "resume"], "ends a suspension", options: ruleScopeOptions + AdminClient.options,
         examples: ["baton queue resume --user shop"], run: resume),
 ]
 
 /// The operator who runs the command, for the log.
-let invoker = Output.environment("SUDO_USER") ?? Output.environment("USER") ?? "admin"
+let operatorName = Output.environment("SUDO_USER") ?? Output.environment("USER") ?? "admin"
 
-private func subject(_ arguments: Arguments, action: String) throws -> RuleRequest? {
+private func ruleRequest(_ arguments: Arguments, action: String) throws -> RuleRequest? {
     let names = [("user", "user"), ("client", "client"), ("from", "from"), ("to-domain", "toDomain")]
     let given = names.compactMap { option, mail in
         arguments.text(option).map { RuleRequest(mail: mail, value: $0, action: action) }
@@ -74,10 +74,10 @@ private func filter(_ rule: RuleRequest) -> ActionRequest.Filter {
 }
 
 private func suspend(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "options only")
+    _ = try arguments.positionals(0...0, "options only")
     let client = try AdminClient(arguments)
     let action = arguments.has("hold") ? "hold" : "reject"
-    guard var rule = try subject(arguments, action: action), !arguments.has("list") else {
+    guard var rule = try ruleRequest(arguments, action: action), !arguments.has("list") else {
         for option in ["reject", "hold", "until", "reason"] where arguments.has(option) {
             throw UsageError("--\(option) requires --user, --from or --to-domain")
         }
@@ -91,12 +91,12 @@ private func suspend(_ arguments: Arguments) async throws -> Int32 {
     }
     rule.until = arguments.text("until")
     rule.reason = reason
-    return try set(rule, "suspend", client, arguments, consequence: "are not affected")
+    return try setRule(rule, "suspend", client, arguments, consequence: "are not affected")
 }
 
 private func resume(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "options only")
-    guard let rule = try subject(arguments, action: "reject") else {
+    _ = try arguments.positionals(0...0, "options only")
+    guard let rule = try ruleRequest(arguments, action: "reject") else {
         throw UsageError("expected --user, --from or --to-domain")
     }
     return try remove(rule, try AdminClient(arguments), arguments)
@@ -107,7 +107,7 @@ private func resume(_ arguments: Arguments) async throws -> Int32 {
 func releaseSender(_ arguments: Arguments) throws -> Int32? {
     // If a further filter is given, the command releases only the matching messages and keeps the rule.
     let filters = ["to", "from", "message-id", "upstream", "older-than", "uncertain"]
-    guard arguments.plain.isEmpty, !filters.contains(where: arguments.has), let provider = arguments.text("at"),
+    guard arguments.positionals.isEmpty, !filters.contains(where: arguments.has), let provider = arguments.text("at"),
         let (mail, value) = ["user", "client"].compactMap({ mail in arguments.text(mail).map { (mail, $0) } }).first
     else { return nil }
     let client = try AdminClient(arguments)
@@ -123,7 +123,7 @@ func releaseSender(_ arguments: Arguments) throws -> Int32? {
 
 /// Handles `queue hold|release|redirect --to-domain`: changes the rule, and applies it to queued mail. Returns nil
 /// without that option.
-func actOnDestination(_ verb: String, _ arguments: Arguments) throws -> Int32? {
+func changeDestinationRule(_ verb: String, _ arguments: Arguments) throws -> Int32? {
     guard let domain = arguments.text("to-domain") else {
         if arguments.has("until") { throw UsageError("--until requires --to-domain") }
         if arguments.has("off") { throw UsageError("--off requires --to-domain") }
@@ -131,7 +131,7 @@ func actOnDestination(_ verb: String, _ arguments: Arguments) throws -> Int32? {
     }
     var others = ["to", "from", "user", "client", "at", "message-id", "state", "older-than", "uncertain", "all"]
     if verb != "redirect" { others.append("upstream") }
-    if let other = others.first(where: { arguments.has($0) }) ?? arguments.plain.first {
+    if let other = others.first(where: { arguments.has($0) }) ?? arguments.positionals.first {
         throw UsageError("--to-domain cannot be combined with \(other)")
     }
     let client = try AdminClient(arguments)
@@ -140,14 +140,14 @@ func actOnDestination(_ verb: String, _ arguments: Arguments) throws -> Int32? {
     rule.reason = arguments.text("reason") ?? ""
     switch verb {
     case "hold":
-        return try set(rule, "hold", client, arguments, consequence: "will be held by their next delivery attempt")
+        return try setRule(rule, "hold", client, arguments, consequence: "will be held by their next delivery attempt")
     case "redirect":
         guard !arguments.has("off") else { return try remove(rule, client, arguments) }
         guard let upstream = arguments.text("upstream") else {
             throw UsageError("expected --upstream NAME, or --off to remove the redirect")
         }
         rule.upstream = upstream
-        return try set(
+        return try setRule(
             rule, "redirect", client, arguments, consequence: "will be redirected from their next attempt on")
     case "release": return try release(rule, client, arguments)
     default: return nil
@@ -159,7 +159,7 @@ private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Ar
     var action = ActionRequest(verb: "release")
     action.filter = filter(rule)
     action.filter?.state = "held"
-    action.by = invoker
+    action.by = operatorName
     action.reason = rule.reason
     guard try confirmChange("release", action, client, arguments, consequence: "will be released") else {
         return arguments.has("dry-run") ? 0 : 1
@@ -170,17 +170,17 @@ private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Ar
     _ = try client.call(Endpoints.queueAction, preview)
     // Remove the rule first. Otherwise a message that arrives between the two steps would be held and never released.
     var removal = rule
-    removal.by = invoker
+    removal.by = operatorName
     let removed = try client.call(Endpoints.removeRule, removal)
     let answer = try client.call(Endpoints.queueAction, action)
-    try arguments.output(answer) {
-        Output.line(removed.text)
+    try arguments.printResult(answer) {
+        Output.writeLine(removed.text)
         if answer.matched > 0 { Output.write(QueueText.outcomes(answer)) }
     }
     return answer.outcomes.keys.allSatisfy { $0 == "done" } ? 0 : 1
 }
 
-private func set(
+private func setRule(
     _ rule: RuleRequest, _ verb: String, _ client: AdminClient, _ arguments: Arguments, consequence: String
 ) throws -> Int32 {
     var queued = ActionRequest(verb: "retry")
@@ -189,7 +189,7 @@ private func set(
         return arguments.has("dry-run") ? 0 : 1
     }
     var rule = rule
-    rule.by = invoker
+    rule.by = operatorName
     _ = try client.perform(Endpoints.setRule, rule, arguments)
     return 0
 }
@@ -202,7 +202,7 @@ private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arg
         return 0
     }
     var rule = rule
-    rule.by = invoker
+    rule.by = operatorName
     _ = try client.perform(Endpoints.removeRule, rule, arguments)
     return 0
 }
@@ -220,12 +220,12 @@ private func confirmChange(
         Output.write(try JSONText.bytes(answer))
         return false
     }
-    let text = RuleText.queued(answer, consequence)
+    let text = RuleText.affectedMailSummary(answer, consequence)
     if arguments.has("dry-run") {
         Output.write(text)
         return false
     }
-    Output.error(text + "")
+    Output.writeError(text + "")
     return Output.confirmChange("\(verb)?")
 }
 
@@ -245,9 +245,9 @@ enum RuleText {
         return table.text
     }
 
-    static func queued(_ answer: ActionAnswer, _ consequence: String) -> String {
+    static func affectedMailSummary(_ answer: ActionAnswer, _ consequence: String) -> String {
         guard answer.matched > 0 else { return "queued now: no message\n" }
-        let samples = QueueText.selection(answer).split(separator: "\n").dropFirst().map { "\($0)\n" }.joined()
-        return "queued now: \(counted(answer.matched, "message")), which \(consequence), such as\n" + samples
+        let samples = QueueText.bulkActionPreview(answer).split(separator: "\n").dropFirst().map { "\($0)\n" }.joined()
+        return "queued now: \(countWithNoun(answer.matched, "message")), which \(consequence), such as\n" + samples
     }
 }

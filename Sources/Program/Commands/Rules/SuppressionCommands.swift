@@ -5,7 +5,7 @@ internal import ListFiles
 internal import NodeServices
 internal import QueueControl
 
-private let filters = [
+private let filterOptions = [
     OptionSpec("match", "TEXT", "an exact address, an exact @domain, or a substring"),
     OptionSpec("cause", "CAUSE", "hand (added by an operator), bounce or complaint"),
     OptionSpec("older-than", "60d", "only entries older than this"),
@@ -14,7 +14,7 @@ private let filters = [
 let suppressionCommands = [
     CommandSpec(
         ["suppressions", "list"], "lists suppressed addresses with their reason and expiry", arguments: "[ADDRESS]",
-        options: filters + [
+        options: filterOptions + [
             OptionSpec("limit", "100", "the maximum number of entries to list (up to 10000)"),
             OptionSpec("count", nil, "prints only the number of entries"),
         ] + AdminClient.options,
@@ -31,7 +31,7 @@ let suppressionCommands = [
         ], run: add),
     CommandSpec(
         ["suppressions", "remove"], "removes addresses from the suppression list", arguments: "[ADDRESS…]",
-        options: filters + [
+        options: filterOptions + [
             OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
             OptionSpec("yes", nil, "skips the confirmation"),
         ] + AdminClient.options,
@@ -51,7 +51,7 @@ let suppressionCommands = [
         ], run: importList),
     CommandSpec(
         ["suppressions", "export"], "exports the suppression list as CSV", arguments: "[FILE]",
-        options: filters + AdminClient.options,
+        options: filterOptions + AdminClient.options,
         examples: ["baton suppressions export list.csv"], run: export),
 ]
 
@@ -65,10 +65,10 @@ private func query(_ arguments: Arguments) throws -> Query<SuppressionsParameter
 private func list(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
-    guard let address = try arguments.plain(0...1, "one address at most").first else {
+    guard let address = try arguments.positionals(0...1, "one address at most").first else {
         let shown = arguments.has("count") ? 1 : limit
         let endpoint = Endpoints.suppressions.query(try query(arguments)).query(.limit, String(shown))
-        try client.report(endpoint, arguments) { answer in
+        try client.callAndPrint(endpoint, arguments) { answer in
             Output.write(arguments.has("count") ? "\(answer.matched)\n" : SuppressionText.list(answer))
         }
         return 0
@@ -92,12 +92,12 @@ private func forEachPage(
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
-    let file = try arguments.plain(0...1, "one file at most").first.flatMap { $0 == "-" ? nil : $0 }
+    let file = try arguments.positionals(0...1, "one file at most").first.flatMap { $0 == "-" ? nil : $0 }
     let (client, isJSON) = (try AdminClient(arguments), arguments.has("json"))
     var descriptor: Int32?
     defer { if let descriptor { close(descriptor) } }
     func emit(_ bytes: [UInt8]) throws {
-        guard let file else { return isJSON ? Output.write(bytes) : Output.export(bytes) }
+        guard let file else { return isJSON ? Output.write(bytes) : Output.writeExportData(bytes) }
         // Opened after the first response, so that an earlier export survives if the node is unreachable.
         if descriptor == nil { descriptor = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600) }
         guard let descriptor, descriptor >= 0, FileContent.write(bytes, to: descriptor) else {
@@ -120,25 +120,26 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
             count += page.count
         }
     } catch let failure as CommandFailure where count > 0 {
-        throw CommandFailure("\(failure.text); the export is incomplete", code: failure.code)
+        throw CommandFailure("\(failure.text); the export is incomplete", exitStatus: failure.exitStatus)
     }
     if isJSON { try emit(Array("]\n".utf8)) }
-    if let file { Output.error("\(counted(count, "address", "addresses")) written to \(file)") }
+    if let file { Output.writeError("\(countWithNoun(count, "address", "addresses")) written to \(file)") }
     return 0
 }
 
 // MARK: Changing
 
 private func add(_ arguments: Arguments) async throws -> Int32 {
-    let addresses = try arguments.plain(1...SuppressionText.batch, "addresses")
+    let addresses = try arguments.positionals(1...SuppressionText.maximumBatchSize, "addresses")
     var request = SuppressionsRequest(addresses.map { .init(address: $0) })
     request.reason = arguments.text("reason")
     request.until = arguments.text("until")
-    request.by = invoker
+    request.by = operatorName
     let change = try AdminClient(arguments).call(Endpoints.addSuppressions, request)
-    try arguments.output(change) {
-        for refused in change.refused { Output.error(refused.text) }
-        Output.line(SuppressionText.words(change.added, change.changed, change.removed, change.refused.count))
+    try arguments.printResult(change) {
+        for refused in change.refused { Output.writeError(refused.text) }
+        Output.writeLine(
+            SuppressionText.changeSummary(change.added, change.changed, change.removed, change.refused.count))
     }
     return change.refused.isEmpty ? 0 : 1
 }
@@ -146,7 +147,7 @@ private func add(_ arguments: Arguments) async throws -> Int32 {
 private func remove(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     let query = try query(arguments)
-    var addresses = arguments.plain
+    var addresses = arguments.positionals
     guard addresses.isEmpty != query.items.isEmpty else {
         throw UsageError("expected addresses, or filters such as --match @example.net")
     }
@@ -154,13 +155,13 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     if !query.items.isEmpty || arguments.has("dry-run") {
         guard try confirmChange("remove", addresses.count, addresses, arguments) else { return 1 }
     }
-    var batches = Batches(Endpoints.removeSuppressions, client, arguments, total: addresses.count)
+    var batches = SuppressionBatchSender(Endpoints.removeSuppressions, client, arguments, total: addresses.count)
     try batches.send(addresses.lazy.map { .init(address: $0) })
     return try batches.report(withLines: false)
 }
 
 private func importList(_ arguments: Arguments) async throws -> Int32 {
-    let path = try arguments.plain(1...1, "one file, or - for standard input")[0]
+    let path = try arguments.positionals(1...1, "one file, or - for standard input")[0]
     let file = try ImportFile(path: path, of: .suppressions, arguments)
     for field in [ImportFile.Field.reason, .until] {
         guard let value = arguments.text(field.rawValue), let heading = file.column(field, contradicting: value) else {
@@ -184,7 +185,7 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     }
     let client = try AdminClient(arguments)
     guard try confirmChange("import", total, samples, arguments) else { return 1 }
-    var batches = Batches(Endpoints.addSuppressions, client, arguments, total: total)
+    var batches = SuppressionBatchSender(Endpoints.addSuppressions, client, arguments, total: total)
     (batches.result.leftOut, batches.result.columns) = (leftOut, file.mapping)
     var run: [SuppressionEntry] = []
     func sendRun() throws {
@@ -198,7 +199,7 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
         } else if let entry = SuppressionEntry(row) {
             run.append(entry)
         }
-        if run.count >= SuppressionText.sortedAtOnce { try sendRun() }
+        if run.count >= SuppressionText.sortChunkSize { try sendRun() }
     }
     try sendRun()
     return try batches.report(withLines: true)
@@ -214,7 +215,7 @@ extension SuppressionsRequest.Entry {
 /// Prints the count and three samples, and asks for confirmation unless this is a dry run.
 private func confirmChange(_ verb: String, _ count: Int, _ samples: [String], _ arguments: Arguments) throws -> Bool {
     let text =
-        "\(verb): \(counted(count, "address", "addresses"))\(count == 0 ? "" : ", such as")\n"
+        "\(verb): \(countWithNoun(count, "address", "addresses"))\(count == 0 ? "" : ", such as")\n"
         + samples.prefix(3).map { "  \($0)\n" }.joined()
     if arguments.has("dry-run") {
         if !arguments.has("json") { Output.write(text) }
@@ -222,8 +223,8 @@ private func confirmChange(_ verb: String, _ count: Int, _ samples: [String], _ 
     }
     guard count > 0, !arguments.has("yes") else { return true }
     try requireTerminal()
-    Output.error(text)
-    return Output.confirmChange("\(verb) \(counted(count, "address", "addresses"))?")
+    Output.writeError(text)
+    return Output.confirmChange("\(verb) \(countWithNoun(count, "address", "addresses"))?")
 }
 
 private struct ChangeTotals: Codable {
@@ -244,12 +245,12 @@ private struct ChangeTotals: Codable {
 }
 
 /// Sends a long list in several requests, each committed by a majority of nodes. If one fails, the earlier ones stay in effect.
-private struct Batches {
+private struct SuppressionBatchSender {
     private let endpoint: Endpoint<SuppressionsRequest, SuppressionsChange>
     private let client: AdminClient
     private let arguments: Arguments
     private let total: Int
-    private var done = 0
+    private var sentCount = 0
     var result: ChangeTotals
 
     init(
@@ -266,10 +267,10 @@ private struct Batches {
     mutating func send(_ entries: some RandomAccessCollection<SuppressionsRequest.Entry>, lines: [Int]? = nil) throws {
         var begin = 0
         while begin < entries.count {
-            var request = SuppressionsRequest(Array(entries.dropFirst(begin).prefix(SuppressionText.batch)))
+            var request = SuppressionsRequest(Array(entries.dropFirst(begin).prefix(SuppressionText.maximumBatchSize)))
             request.reason = arguments.text("reason")
             request.until = arguments.text("until")
-            request.by = invoker
+            request.by = operatorName
             request.dryRun = result.dryRun
             // Halve the batch until it fits a request, because providers' exports can have long reasons.
             var body = try JSONEncoder().encode(request)
@@ -283,30 +284,33 @@ private struct Batches {
                 result.changed += change.changed
                 result.removed += change.removed
                 for refused in change.refused {
-                    let line = lines.map { $0[begin + refused.index] } ?? done + refused.index + 1
+                    let line = lines.map { $0[begin + refused.index] } ?? sentCount + refused.index + 1
                     result.refused.append(.init(line: line, address: refused.address, text: refused.text))
                 }
-            } catch let failure as CommandFailure where done > 0 && !result.dryRun {
-                let next = lines?[begin...].min().map { "from line \($0)" } ?? "after the first \(grouped(done))"
+            } catch let failure as CommandFailure where sentCount > 0 && !result.dryRun {
+                let next =
+                    lines?[begin...].min().map { "from line \($0)" } ?? "after the first \(groupedDigits(sentCount))"
                 throw CommandFailure(
-                    "\(failure.text); the earlier entries were applied, so continue \(next)", code: failure.code)
+                    "\(failure.text); the earlier entries were applied, so continue \(next)",
+                    exitStatus: failure.exitStatus)
             }
             begin += request.suppressions.count
-            done += request.suppressions.count
-            if total > SuppressionText.batch { Output.showProgress(done, of: total) }
+            sentCount += request.suppressions.count
+            if total > SuppressionText.maximumBatchSize { Output.showProgress(sentCount, of: total) }
         }
     }
 
     mutating func report(withLines: Bool) throws -> Int32 {
         result.refused.sort { $0.line < $1.line }
-        try arguments.output(result) {
+        try arguments.printResult(result) {
             for refused in result.refused {
                 let place = withLines ? "line \(refused.line): " : ""
                 let name = refused.text.contains(refused.address) ? "" : "\(refused.address): "
-                Output.error("\(place)\(name)\(refused.text)")
+                Output.writeError("\(place)\(name)\(refused.text)")
             }
-            let totals = SuppressionText.words(result.added, result.changed, result.removed, result.refused.count)
-            Output.line(result.dryRun ? "dry run, nothing was changed; the result would be: \(totals)" : totals)
+            let totals = SuppressionText.changeSummary(
+                result.added, result.changed, result.removed, result.refused.count)
+            Output.writeLine(result.dryRun ? "dry run, nothing was changed; the result would be: \(totals)" : totals)
         }
         return result.refused.isEmpty ? 0 : 1
     }
@@ -314,9 +318,9 @@ private struct Batches {
 
 enum SuppressionText {
     /// The maximum number of addresses per request.
-    static let batch = 5000
+    static let maximumBatchSize = 5000
     /// An import sorts this many entries at a time in memory.
-    static let sortedAtOnce = 500_000
+    static let sortChunkSize = 500_000
 
     static func list(_ answer: SuppressionsAnswer) -> String {
         guard !answer.suppressions.isEmpty else { return "no address matches\n" }
@@ -333,7 +337,8 @@ enum SuppressionText {
         let rest = answer.matched - answer.suppressions.count
         return table.text
             + (rest > 0
-                ? "and \(grouped(rest)) more: raise --limit, add a filter, or run baton suppressions export\n" : "")
+                ? "and \(groupedDigits(rest)) more: raise --limit, add a filter, or run baton suppressions export\n"
+                : "")
     }
 
     static func csv(_ entry: SuppressionAnswer) -> String {
@@ -342,11 +347,11 @@ enum SuppressionText {
         ].map(CSV.field).joined(separator: ",")
     }
 
-    static func words(_ added: Int, _ changed: Int, _ removed: Int, _ refused: Int) -> String {
+    static func changeSummary(_ added: Int, _ changed: Int, _ removed: Int, _ refused: Int) -> String {
         let parts = [
             (added, "added"), (changed, "replaced"), (removed, "removed"), (refused, "skipped"),
         ]
-        let said = parts.filter { $0.0 > 0 }.map { "\(grouped($0.0)) \($0.1)" }
+        let said = parts.filter { $0.0 > 0 }.map { "\(groupedDigits($0.0)) \($0.1)" }
         return said.isEmpty ? "nothing to do" : said.joined(separator: " · ")
     }
 }

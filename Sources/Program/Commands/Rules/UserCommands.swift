@@ -8,7 +8,7 @@ internal import Primitives
 let userCommands = [
     CommandSpec(
         ["user", "add"], "creates or changes an SMTP user on all nodes", arguments: "NAME",
-        options: CredentialCommands.settings + [
+        options: CredentialCommands.settingOptions + [
             OptionSpec("maximum-size", "SIZE", "the user's largest message, such as 10MiB; 0 for none"),
             OptionSpec("provider-headers", "on|off", "whether control headers such as X-SMTPAPI are obeyed"),
             OptionSpec("take-over", nil, "reads the client's existing password from a prompt or a pipe"),
@@ -27,12 +27,12 @@ let userCommands = [
         options: AdminClient.options, examples: ["baton user show printer"], run: CredentialCommands.user.show),
     CommandSpec(
         ["user", "rotate"], "replaces a user's secret; the old one stays valid for a time", arguments: "NAME",
-        options: CredentialCommands.rotation + AdminClient.options,
+        options: CredentialCommands.rotationOptions + AdminClient.options,
         examples: ["baton user rotate printer --keep 2d", "baton user rotate printer --finish"],
         run: CredentialCommands.user.rotate),
     CommandSpec(
         ["user", "remove"], "removes an SMTP user on every node within a second", arguments: "NAME",
-        options: CredentialCommands.removal + AdminClient.options, examples: ["baton user remove printer"],
+        options: CredentialCommands.removalOptions + AdminClient.options, examples: ["baton user remove printer"],
         run: CredentialCommands.user.remove),
     CommandSpec(
         ["user", "hash"], "hashes a password and prints an entry for smtp.usersFile", arguments: "NAME",
@@ -40,14 +40,14 @@ let userCommands = [
         examples: [
             "baton user hash ann --sender ann@example.com --sender example.org",
             "baton user hash app < password.txt",
-        ], run: hash),
+        ], run: printPasswordHash),
 ]
 
 private func listUsers(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     return try AdminClient(arguments).show(Endpoints.users, arguments) { answer in
         guard !answer.users.isEmpty else {
-            return Output.line("there are no users; to create one, run: baton user add NAME")
+            return Output.writeLine("there are no users; to create one, run: baton user add NAME")
         }
         var table = TextTable([
             ("NAME", .left), ("SOURCE", .left), ("AN HOUR", .right), ("CHANGED", .left), ("SENDERS", .left),
@@ -63,21 +63,21 @@ private func listUsers(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func hash(_ arguments: Arguments) async throws -> Int32 {
-    let name = try arguments.plain(1...1, "the user's name")[0]
+private func printPasswordHash(_ arguments: Arguments) async throws -> Int32 {
+    let name = try arguments.positionals(1...1, "the user's name")[0]
     if let problem = UsersFile.problem(of: name) { throw UsageError("\(name): \(problem)") }
     let senders = arguments.texts("sender")
-    if let wrong = senders.first(where: { !UsersFile.isSender($0) }) {
+    if let wrong = senders.first(where: { !UsersFile.isSenderPattern($0) }) {
         throw UsageError("--sender: expected an address, a domain, or * for any, got \(wrong)")
     }
     let password = try readSecret("password", interceptRepeat: true)
     if let problem = UsersFile.problem(ofPassword: password) { throw CommandFailure(problem) }
     guard let stored = StoredPassword(password, salt: randomBytes(16)) else {
         throw CommandFailure(
-            "this password cannot be used: expected 1 to \(StoredPassword.maximumPassword) bytes without control characters"
+            "this password cannot be used: expected 1 to \(StoredPassword.maximumPasswordBytes) bytes without control characters"
         )
     }
     let list = (senders.isEmpty ? ["*"] : senders).map { "\"\($0)\"" }.joined(separator: ", ")
-    Output.line("\"\(name)\": { password: \"\(stored.text)\", senders: [\(list)] },")
+    Output.writeLine("\"\(name)\": { password: \"\(stored.text)\", senders: [\(list)] },")
     return 0
 }

@@ -4,7 +4,7 @@ internal import Primitives
 
 /// The hosts of a cluster, and which of them this one is.
 struct ClusterPlan {
-    static let port: UInt16 = 7400
+    static let defaultPort: UInt16 = 7400
 
     /// The cluster's hosts by name or address. An entry includes a port only if the port is not the default.
     var hosts: [String] = []
@@ -16,8 +16,8 @@ struct ClusterPlan {
         guard let host else { return }
         let former = ClusterPlan(file)
         if former.host == nil {
-            try file.set("node.name", to: Self.name(host))
-            try file.set("cluster.listen", to: "0.0.0.0:\(HostPort(text: host)?.port ?? Self.port)")
+            try file.set("node.name", to: Self.nodeName(host))
+            try file.set("cluster.listen", to: "0.0.0.0:\(HostPort(text: host)?.port ?? Self.defaultPort)")
             try file.set("cluster.advertise", to: Self.address(host))
         }
         if hosts != former.hosts { try file.setStrings("cluster.peers", to: hosts.map(Self.address)) }
@@ -27,17 +27,19 @@ struct ClusterPlan {
     }
 
     static func address(_ host: String) -> String {
-        (HostPort(text: host) ?? HostPort(host: host, port: port)).description
+        (HostPort(text: host) ?? HostPort(host: host, port: defaultPort)).description
     }
 
     /// Converts a peer's address to an entry of `hosts` by removing the default port.
-    static func entry(_ address: String) -> String { address.hasSuffix(":\(port)") ? host(of: address) : address }
+    static func hostEntry(_ address: String) -> String {
+        address.hasSuffix(":\(defaultPort)") ? host(of: address) : address
+    }
 
     /// `HOST` of `HOST:PORT`.
     static func host(of address: String) -> String { HostPort(text: address)?.host ?? address }
 
     /// The node's name: the first label of a host name, or the whole of an address.
-    static func name(_ entry: String) -> String {
+    static func nodeName(_ entry: String) -> String {
         let host = host(of: entry)
         let isAddress = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
         return isAddress
@@ -48,7 +50,7 @@ struct ClusterPlan {
 
 extension ClusterPlan {
     init(_ file: ConfigurationEditor) {
-        hosts = file.strings("cluster.peers").map(Self.entry)
-        host = (file.string("cluster.advertise") ?? file.string("cluster.listen")).map(Self.entry)
+        hosts = file.strings("cluster.peers").map(Self.hostEntry)
+        host = (file.string("cluster.advertise") ?? file.string("cluster.listen")).map(Self.hostEntry)
     }
 }

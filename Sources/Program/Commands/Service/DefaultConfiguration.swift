@@ -8,7 +8,7 @@ enum DefaultConfiguration {
 
     static func find() -> String? {
         let hasFile = access(file, F_OK) == 0
-        guard Configuration.isInEnvironment else { return hasFile ? file : nil }
+        guard Configuration.isDefinedByEnvironment else { return hasFile ? file : nil }
         if hasFile {
             Output.error("baton: warning: \(file) is ignored, because BATON_UPSTREAM is set", level: .warning)
         }

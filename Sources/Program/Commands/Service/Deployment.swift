@@ -14,13 +14,13 @@ struct Deployment {
             throw CommandFailure("\(path): \(reading.errors.map(\.description).joined(separator: "; "))")
         }
         configuration = loaded
-        publicName = try ConfigurationEditor(FileContent.require(path)).publicName ?? "HOST"
+        publicName = try ConfigurationEditor(FileContent.readOrThrow(path)).publicName ?? "HOST"
     }
 
     func text(of topic: String) throws -> String {
         switch topic {
-        case "haproxy": return try haproxy()
-        case "ports": return section("TCP ports to open", ports)
+        case "haproxy": return try haproxyConfiguration()
+        case "ports": return section("TCP ports to open", portLines)
         case "urls": return section("URLs", urls)
         case "invitation":
             guard let invitation = try invitation() else {
@@ -33,8 +33,8 @@ struct Deployment {
 
     /// The ports and URLs that an earlier deployment did not have.
     func summary(since former: Deployment?) -> String {
-        let known = former.map { $0.ports + $0.urls } ?? []
-        return section("TCP ports to open", ports.filter { !known.contains($0) })
+        let known = former.map { $0.portLines + $0.urls } ?? []
+        return section("TCP ports to open", portLines.filter { !known.contains($0) })
             + section("URLs", urls.filter { !known.contains($0) })
     }
 
@@ -43,22 +43,22 @@ struct Deployment {
         guard !cluster.peers.isEmpty, let bytes = try cluster.readSecrets().first,
             let secret = String(validating: bytes, as: UTF8.self)
         else { return nil }
-        let hosts = cluster.peers.map { ClusterPlan.entry($0.description) }
+        let hosts = cluster.peers.map { ClusterPlan.hostEntry($0.description) }
         return Invitation(hosts: hosts, secret: secret, cluster: cluster.name)
     }
 
-    private var balanced: [HostPort] {
+    private var loadBalancedAddresses: [HostPort] {
         configuration.smtp.listeners.filter { !$0.proxyProtocol.isEmpty }.map(\.address)
     }
     private var services: [(name: String, address: HostPort)] {
         configuration.httpListeners.filter { !$0.address.isLoopback && $0.name != "health" }
     }
 
-    private var ports: [String] {
+    private var portLines: [String] {
         let clients = ["feedback": "the internet", "tracking": "the internet", "admin": "operators"]
         let smtp = configuration.smtp.listeners.filter { !$0.address.isLoopback }.map { ("smtp", $0.address) }
         var lines = (smtp + services.map { ($0.name, $0.address) }).map { name, address in
-            let isBalanced = name == "smtp" ? balanced.contains(address) : !balanced.isEmpty
+            let isBalanced = name == "smtp" ? loadBalancedAddresses.contains(address) : !loadBalancedAddresses.isEmpty
             let target = isBalanced ? "the balancer, and from there to the nodes" : "the nodes"
             return "\(address.port) (\(name)): from \(clients[name] ?? "applications") to \(target)"
         }
@@ -103,9 +103,9 @@ struct Deployment {
     }
 
     /// cluster/examples/haproxy.cfg gives the reasons for these settings.
-    private func haproxy() throws -> String {
+    private func haproxyConfiguration() throws -> String {
         let hosts = configuration.cluster.peers.map(\.host)
-        guard let health = configuration.health.listen, !balanced.isEmpty, !hosts.isEmpty else {
+        guard let health = configuration.health.listen, !loadBalancedAddresses.isEmpty, !hosts.isEmpty else {
             throw CommandFailure(
                 "HAProxy needs cluster.peers, health.listen and a listener with proxyProtocol; see --hosts and --balancer"
             )
@@ -145,7 +145,7 @@ struct Deployment {
         }
         checks("ready", "/readyz", health.port)
         checks("alive", "/healthz", health.port)
-        for (name, address) in balanced.map({ (name: "smtp", address: $0) }) + services {
+        for (name, address) in loadBalancedAddresses.map({ (name: "smtp", address: $0) }) + services {
             // Tracking links work without a majority, so their listener has its own health check.
             if name == "tracking" {
                 let tls = configuration.tracking.certificateFile == nil ? "" : " check-ssl verify none"

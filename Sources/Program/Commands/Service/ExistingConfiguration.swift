@@ -26,7 +26,7 @@ struct ExistingConfiguration {
     /// Appends the operator's comments to a new file that lacks them.
     func copyComments(to new: inout ConfigurationEditor) throws {
         let publicName = ConfigurationEditor.publicNameLabel + (file.publicName ?? "")
-        let known = Set(new.comments + (Self.ownComments + [publicName]).map { Array($0.utf8) })
+        let known = Set(new.comments + (Self.generatedComments + [publicName]).map { Array($0.utf8) })
         for comment in file.comments where !known.contains(comment) { try new.addComment(comment) }
     }
 
@@ -40,12 +40,12 @@ struct ExistingConfiguration {
         let steps = path.replacing(/\[[^\]]*\]/, with: "").split(bytes: ".")
         guard steps.count > 1 else { return true }
         let provider = path.prefixMatch(of: /upstreams\[([^\]]*)\]/).flatMap { MailProvider(upstream: String($0.1)) }
-        let keys = ["listen", "certificateFile", "privateKeyFile"] + ownKeys[steps[0], default: []]
+        let keys = ["listen", "certificateFile", "privateKeyFile"] + keysWrittenBySetup[steps[0], default: []]
         return provider?.settings[steps[1]] != nil || keys.contains(steps[1])
             || keys.contains(steps.dropFirst().joined(separator: "."))
     }
 
-    private static let ownKeys = [
+    private static let keysWrittenBySetup = [
         "node": ["name", "dataDirectory", "zone"], "cluster": ["peers"],
         "smtp": [
             "hostname", "relayFrom", "listeners.address", "listeners.tls", "listeners.authentication",
@@ -62,7 +62,7 @@ struct ExistingConfiguration {
         "// until there is one, each message is refused with 451",
     ]
     static let healthComments = ["// for the load balancer's health checks", "// what the balancer asks"]
-    private static let ownComments =
+    private static let generatedComments =
         noUpstreamComments + healthComments + [SetupTemplate.heading] + packageComments.split(bytes: "\n")
     private static let packageComments = """
         // After a change, run: baton config check /etc/baton/baton.json5, then systemctl restart baton

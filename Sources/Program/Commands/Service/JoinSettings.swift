@@ -12,7 +12,7 @@ package struct JoinSettings: Codable, Sendable {
     private var files: [String: Data] = [:]
     private var failure: String?
 
-    package static func offer(_ path: String, _ services: NodeServices) async {
+    package static func serveToJoiningHosts(_ path: String, _ services: NodeServices) async {
         await services.process.answerJoiningHosts { client in
             let thread = WorkThread("join")
             defer { thread.stop() }
@@ -25,7 +25,7 @@ package struct JoinSettings: Codable, Sendable {
 
     private init(_ path: String) {
         // Use only half of the size limit, to leave room for base64 encoding and JSON escaping.
-        var room = Joining.maximumSize / 2
+        var room = JoinProtocol.maximumSize / 2
         func read(_ path: String) throws -> Data {
             let file = try OpenFile(path, .read)
             let size = Int(clamping: try file.size)
@@ -54,7 +54,7 @@ package struct JoinSettings: Codable, Sendable {
         var failures: [String] = []
         for node in invitation.hosts.compactMap({ HostPort(text: ClusterPlan.address($0)) }) {
             do {
-                let (bytes, local) = try await Joining.fetch(from: node, secrets: secrets)
+                let (bytes, local) = try await JoinProtocol.fetch(from: node, secrets: secrets)
                 let offer = try? JSONDecoder().decode(Self.self, from: Data(bytes))
                 guard let offer, offer.failure == nil else {
                     failures.append("\(node): \(offer?.failure ?? "it sent no settings; it may run an older version")")
@@ -65,7 +65,7 @@ package struct JoinSettings: Codable, Sendable {
                 var files: [String: [UInt8]] = [:]
                 for file in theirs.namedFiles {
                     guard let name = file.name(in: directory) else { continue }
-                    if file.isLocal, unreadable("\(directory)/\(name)") == nil { continue }
+                    if file.isLocal, unreadableReason("\(directory)/\(name)") == nil { continue }
                     files[name] = offer.files[name].map(Array.init)
                 }
                 return (try ours.adoptingSharedSettings(of: theirs).bytes, files)

@@ -21,7 +21,7 @@ let serveCommands = [
         ["config", "example"], "prints an example configuration with comments",
         examples: ["baton config example > baton.json5"]
     ) { arguments in
-        _ = try arguments.plain(0...0, "no arguments")
+        _ = try arguments.positionals(0...0, "no arguments")
         Output.write(Configuration.example)
         return 0
     },
@@ -36,11 +36,12 @@ private func zoneVerdict(_ configuration: Configuration) -> (text: String, isWar
         status.nodes.contains(where: { $0.name == configuration.node.name && $0.zone == zone })
     else { return ("whether a zone may fail is unknown until the node runs in its zone", false) }
     guard let zones = status.zones else { return ("no zone may fail: no node is in another zone", true) }
-    return (zones.words, !zones.mayFail)
+    return (zones.summary, !zones.mayFail)
 }
 
 private func check(_ arguments: Arguments) async throws -> Int32 {
-    let path = try arguments.plain(0...1, "one configuration file").first ?? DefaultConfiguration.require(or: "FILE")
+    let path =
+        try arguments.positionals(0...1, "one configuration file").first ?? DefaultConfiguration.require(or: "FILE")
     var reading = try ServiceCheck.load(path, user: arguments.text("user"))
     let zones = reading.configuration.flatMap(zoneVerdict)
     if let zones, zones.isWarning {
@@ -49,15 +50,15 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
     if arguments.has("json") {
         Output.write(try ConfigurationCheckText.json(reading))
     } else {
-        for error in reading.errors { Output.line("\(path): \(error)") }
-        for warning in reading.warnings { Output.line("\(path): warning: \(warning)") }
-        if let zones, !zones.isWarning { Output.line("\(path): \(zones.text)") }
+        for error in reading.errors { Output.writeLine("\(path): \(error)") }
+        for warning in reading.warnings { Output.writeLine("\(path): warning: \(warning)") }
+        if let zones, !zones.isWarning { Output.writeLine("\(path): \(zones.text)") }
         if reading.configuration != nil {
-            Output.line(
-                "\(path): fine\(reading.warnings.isEmpty ? "" : ", with \(counted(reading.warnings.count, "warning"))")"
+            Output.writeLine(
+                "\(path): fine\(reading.warnings.isEmpty ? "" : ", with \(countWithNoun(reading.warnings.count, "warning"))")"
             )
         } else {
-            Output.line("\(path): \(counted(reading.errors.count, "error"))")
+            Output.writeLine("\(path): \(countWithNoun(reading.errors.count, "error"))")
         }
     }
     return reading.configuration == nil ? 1 : 0

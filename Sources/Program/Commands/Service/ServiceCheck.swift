@@ -5,7 +5,7 @@ internal import Platform
 /// Loads a configuration as the node would: as the node's user, and without the directories that systemd's sandbox hides.
 enum ServiceCheck {
     /// - Parameter user: Defaults to the user of `baton.service` if the file is for that unit, else the data directory's owner.
-    static func load(_ path: String, user: String? = nil) throws -> Configuration.Reading {
+    static func load(_ path: String, user: String? = nil) throws -> Configuration.LoadResult {
         try Configuration.load(path: path) { configuration, check in
             let data = configuration.node.dataDirectory
             var unit = ServiceUnit()
@@ -13,9 +13,9 @@ enum ServiceCheck {
             if !isUnitsFile, unit?.stateDirectories.contains(data) != true { unit = nil }
             guard let account = try Account(user ?? unit?.user, orOwnerOf: data, unit) else { return check() }
             // Check access to the file itself only if the node will read it, and not if it is a draft or a pipe.
-            let isReadByNode = isUnitsFile || unit == nil && unreadable(path) == nil
+            let isReadByNode = isUnitsFile || unit == nil && unreadableReason(path) == nil
             return try account.impersonate {
-                FileAccess.$hidden.withValue(unit?.hiddenDirectories ?? [:]) {
+                FileAccess.$sandboxHiddenDirectories.withValue(unit?.hiddenDirectories ?? [:]) {
                     var reading = check()
                     if geteuid() == account.user {
                         reading.errors += problems(ofFile: isReadByNode ? path : nil, dataDirectory: data, unit)

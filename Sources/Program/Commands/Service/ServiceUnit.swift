@@ -22,15 +22,15 @@ struct ServiceUnit {
         guard properties["LoadState"] == "loaded" else { return nil }
     }
 
-    var user: String { words("User").first ?? "root" }
+    var user: String { propertyValues("User").first ?? "root" }
     /// The primary group, if the unit sets one.
-    var group: String? { words("Group").first }
-    var supplementaryGroups: [String] { words("SupplementaryGroups") }
-    var stateDirectories: [String] { words("StateDirectory").map { "/var/lib/\($0)" } }
+    var group: String? { propertyValues("Group").first }
+    var supplementaryGroups: [String] { propertyValues("SupplementaryGroups") }
+    var stateDirectories: [String] { propertyValues("StateDirectory").map { "/var/lib/\($0)" } }
 
     /// The argument of `--config`.
     var configurationFile: String? {
-        let words = words("ExecStart").flatMap { $0.split(separator: "=") }
+        let words = propertyValues("ExecStart").flatMap { $0.split(separator: "=") }
         return words.drop { $0 != "--config" }.dropFirst().first.map(String.init)
     }
 
@@ -55,10 +55,14 @@ struct ServiceUnit {
             || writable.contains { FileAccess.isInside(FileAccess.resolved(path), FileAccess.resolved($0)) }
     }
 
-    private func words(_ name: String) -> [String] { (properties[name] ?? "").split(separator: " ").map(String.init) }
+    private func propertyValues(_ name: String) -> [String] {
+        (properties[name] ?? "").split(separator: " ").map(String.init)
+    }
 
     /// The paths in a property, without the prefixes `-` and `+`. Bind mounts have the form `SOURCE:TARGET:OPTIONS`.
     private func paths(_ name: String) -> [String] {
-        words(name).flatMap { $0.split(separator: ":") }.map { String($0.drop { $0 != "/" }) }.filter { !$0.isEmpty }
+        propertyValues(name).flatMap { $0.split(separator: ":") }.map { String($0.drop { $0 != "/" }) }.filter {
+            !$0.isEmpty
+        }
     }
 }

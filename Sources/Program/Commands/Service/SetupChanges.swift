@@ -8,8 +8,8 @@ extension ConfigurationEditor {
         let placeholder: JSON = ["name": "unchanged"]
         var (old, new) = (self, edited)
         for list in ["rewrite", "routes", "smtp.listeners"] {
-            for item in items(list) {
-                guard let value = self[item], let same = new.items(list).first(where: { new.has($0, value) }) else {
+            for item in itemPaths(list) {
+                guard let value = self[item], let same = new.itemPaths(list).first(where: { new.has($0, value) }) else {
                     continue
                 }
                 try old.set(item, to: placeholder)

@@ -56,7 +56,7 @@ let setupCommands: [CommandSpec] = [
 ]
 
 private func setUp(_ arguments: Arguments) async throws -> Int32 {
-    let invitation = try arguments.plain(0...1, "the invitation that baton setup printed on the first host").first
+    let invitation = try arguments.positionals(0...1, "the invitation that baton setup printed on the first host").first
         .map(Invitation.init(text:))
     let files = SetupFiles(
         directory: arguments.text("directory").map { $0 == "." ? $0 : SetupFiles.absolute($0) } ?? "/etc/baton")
@@ -74,7 +74,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
     {
         return 0
     }
-    if arguments.has("start"), arguments.has("from-postfix") || !files.isForService {
+    if arguments.has("start"), arguments.has("from-postfix") || !files.isServiceDirectory {
         throw UsageError("--start conflicts with --from-postfix and --directory; start the node yourself")
     }
     let draft: SetupDraft
@@ -85,7 +85,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("dry-run") {
         Output.write(draft.options.file.bytes)
-        Output.write(draft.report, to: STDERR_FILENO)
+        Output.write(draft.conversionReport, to: STDERR_FILENO)
         printNotes(of: draft)
     } else {
         try install(draft, in: files, isJoining: invitation != nil)
@@ -96,30 +96,32 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
 private func install(_ draft: SetupDraft, in files: SetupFiles, isJoining: Bool) throws {
     let (path, file, starts) = (files.configurationPath, draft.options.file, draft.options.arguments.has("start"))
     // The options may be about to repair an invalid file.
-    let before = draft.former == nil ? nil : try? Deployment(path)
-    let changes = try draft.former?.changes(to: file) ?? []
-    Output.write(draft.report)
-    let isChanged = try files.install(file.bytes, files: draft.options.files)
-    Output.line(isChanged ? "wrote \(path)" : "\(path) is unchanged")
-    for change in changes { Output.line("    " + printable(change)) }
+    let before = draft.previousConfiguration == nil ? nil : try? Deployment(path)
+    let changes = try draft.previousConfiguration?.changes(to: file) ?? []
+    Output.write(draft.conversionReport)
+    let isChanged = try files.install(file.bytes, files: draft.options.filesToWrite)
+    Output.writeLine(isChanged ? "wrote \(path)" : "\(path) is unchanged")
+    for change in changes { Output.writeLine("    " + printable(change)) }
     printNotes(of: draft)
     warnOfCertificateNames(file, in: files.directory)
     let after = try Deployment(path)
     let data = after.configuration.node.dataDirectory
-    let advice = SetupAdvice(draft: draft, files: files, before: before, after: after, owner: owner(of: data))
+    let advice = SetupAdvice(
+        draft: draft, files: files, previousDeployment: before, newDeployment: after,
+        dataDirectoryNodeName: owningNodeName(of: data))
     if !isJoining { Output.write(after.summary(since: before)) }
     if starts {
         try startNode(files, replacing: advice.formerNode)
     } else if let step = try advice.stepForThisHost(isJoining: isJoining) {
-        Output.line(step)
+        Output.writeLine(step)
     }
-    for step in isJoining ? [] : try advice.stepsForOtherHosts() { Output.line(step) }
+    for step in isJoining ? [] : try advice.stepsForOtherHosts() { Output.writeLine(step) }
     if starts { examineNewNode(at: data) }
 }
 
 private func printNotes(of draft: SetupDraft) {
-    for warning in draft.options.warnings { Output.error("warning: " + printable(warning)) }
-    for note in draft.options.notes { Output.error("note: " + printable(note)) }
+    for warning in draft.options.warnings { Output.writeError("warning: " + printable(warning)) }
+    for note in draft.options.notes { Output.writeError("note: " + printable(note)) }
 }
 
 extension Arguments {
@@ -135,9 +137,9 @@ private func renewCertificate(_ files: SetupFiles, _ arguments: Arguments) throw
         file.text.namedFiles.contains(where: { $0.name(in: files.directory) == "tls.pem" })
     else { return false }
     let given = ["tls.pem": arguments.text("certificate-file"), "tls.key": arguments.text("key-file")]
-    _ = try files.install(file.bytes, files: given.compactMapValues { try $0.map(FileContent.require) })
+    _ = try files.install(file.bytes, files: given.compactMapValues { try $0.map(FileContent.readOrThrow) })
     warnOfCertificateNames(file, in: files.directory)
-    Output.line(
+    Output.writeLine(
         "replaced the certificate, which the node loads by itself; in a cluster, do the same on the other hosts")
     return true
 }
@@ -148,13 +150,13 @@ private func warnOfCertificateNames(_ file: ConfigurationEditor, in directory: S
         let names = TLSCertificate(file: directory + "/tls.pem")?.names,
         !names.contains(name), !names.contains("*." + (name.split(atFirst: ".")?.after ?? ""))
     else { return }
-    Output.error(
+    Output.writeError(
         "warning: clients will reject the certificate, because it is for "
             + "\(printable(names.prefix(5).joined(separator: ", "))) and not for \(name)")
 }
 
 /// The name of the node that the data directory belongs to.
-private func owner(of data: String) -> String? {
+private func owningNodeName(of data: String) -> String? {
     struct Identity: Decodable { var node: String }
     return FileContent.read(data + "/node.json").flatMap { try? JSONDecoder().decode(Identity.self, from: Data($0)) }?
         .node

@@ -5,10 +5,12 @@ internal import Primitives
 /// An upstream's login, its certificate authorities, and the key for its feedback.
 extension SetupOptions {
     mutating func applyLogin(to upstream: String, _ provider: MailProvider?) throws {
-        guard isAsking || ["provider", "user", "password-file"].contains(where: arguments.has) else { return }
+        guard promptsForMissingOptions || ["provider", "user", "password-file"].contains(where: arguments.has) else {
+            return
+        }
         let former = file.string("\(upstream).user") ?? provider?.fixedUser ?? ""
         let question = "User name for the upstream (\(provider?.userDescription ?? "empty: no login"))"
-        let user = answer("user", question, if: former.isEmpty) ?? former
+        let user = optionValueOrPrompt("user", question, if: former.isEmpty) ?? former
         let oauth = try provider?.oauth(arguments)
         try provider?.check(user: user)
         try file.update("\(upstream).user", user)
@@ -22,7 +24,7 @@ extension SetupOptions {
             }
             try removeSecrets(of: upstream, except: "oauth")
             try file.setMembers("\(upstream).oauth", oauth.settings)
-        } else if let given = answer("password-file", "File that contains the password (-: type it)") {
+        } else if let given = optionValueOrPrompt("password-file", "File that contains the password (-: type it)") {
             let path = try secretFile(given, "password", key: "passwordFile", of: upstream)
             try removeSecrets(of: upstream, except: "passwordFile")
             try file.update("\(upstream).passwordFile", path)
@@ -34,7 +36,7 @@ extension SetupOptions {
             throw UsageError("--provider \(provider.rawValue) needs \(oauth)--password-file")
         }
         if provider == .microsoft365, file.has("\(upstream).passwordFile") {
-            Output.error("warning: Microsoft 365 is disabling password logins for SMTP; use OAuth 2 (--client-id)")
+            Output.writeError("warning: Microsoft 365 is disabling password logins for SMTP; use OAuth 2 (--client-id)")
         }
     }
 
@@ -44,7 +46,7 @@ extension SetupOptions {
         for key in Self.secretKeys where key != kept { try file.remove("\(upstream).\(key)") }
     }
 
-    mutating func applyAuthorities(to upstream: String) throws {
+    mutating func applyCertificateAuthorities(to upstream: String) throws {
         try file.update("\(upstream).serverName", arguments.text("server-name"))
         guard let given = arguments.text("ca-file") else { return }
         let path = "\(upstream).caFile"
@@ -55,7 +57,7 @@ extension SetupOptions {
             throw UsageError("--ca-file: for an IP address, add --server-name with the name in its certificate")
         }
         // The node can read a copy, and other hosts receive it.
-        let copy = try store(FileContent.require(given), as: "\(name(of: upstream)).ca.pem", for: path)
+        let copy = try store(FileContent.readOrThrow(given), as: "\(name(of: upstream)).ca.pem", for: path)
         try file.setMembers(upstream, ["tls": "verify", "caFile": copy])
     }
 

@@ -7,12 +7,12 @@ internal import Primitives
 /// The configuration that a run of `baton setup` will install: the existing file with the options applied, or a new one.
 struct SetupDraft {
     /// The existing file, unless it is a placeholder or is replaced.
-    let former: ConfigurationEditor?
+    let previousConfiguration: ConfigurationEditor?
     private(set) var options: SetupOptions
     /// The settings before a conversion from Postfix, which each invited host repeats by itself.
-    private(set) var unconverted: SetupOptions?
+    private(set) var optionsBeforeConversion: SetupOptions?
     /// The differences from Postfix.
-    private(set) var report = ""
+    private(set) var conversionReport = ""
 
     private static let hostOptions: Set = [
         "hosts", "node", "zone", "hostname", "directory", "data", "replace", "start", "dry-run",
@@ -20,30 +20,34 @@ struct SetupDraft {
 
     init(_ arguments: Arguments, _ invitation: Invitation?, in files: SetupFiles) async throws {
         let existing = arguments.has("replace") ? nil : try files.existingConfiguration()
-        former = existing?.isPlaceholder == false ? existing?.file : nil
+        previousConfiguration = existing?.isPlaceholder == false ? existing?.file : nil
         let postfix = arguments.text("from-postfix")
         let isAsking =
-            former == nil && invitation == nil && !["from-postfix", "start", "services"].contains(where: arguments.has)
+            previousConfiguration == nil && invitation == nil
+            && !["from-postfix", "start", "services"].contains(where: arguments.has)
             && isatty(STDIN_FILENO) == 1
-        let plan = try Self.plan(arguments, invitation, former.map(ClusterPlan.init) ?? ClusterPlan(), isAsking)
-        let start = try former ?? SetupTemplate.relay(isMember: plan.host != nil, hostname: ownHostName())
-        options = SetupOptions(arguments: arguments, directory: files.directory, isAsking: isAsking, file: start)
+        let plan = try Self.plan(
+            arguments, invitation, previousConfiguration.map(ClusterPlan.init) ?? ClusterPlan(), isAsking)
+        let start =
+            try previousConfiguration ?? SetupTemplate.relay(isMember: plan.host != nil, hostname: ownHostName())
+        options = SetupOptions(
+            arguments: arguments, directory: files.directory, promptsForMissingOptions: isAsking, file: start)
         try plan.write(to: &options.file, directory: files.directory)
         try applyHostOptions()
         if plan.host != nil { try chooseSecret(invitation?.secret) }
         if let invitation { try await accept(invitation) } else { try options.apply() }
-        if let postfix { try convert(postfix) }
-        guard let existing, former == nil || invitation != nil || postfix != nil else { return }
+        if let postfix { try importPostfixConfiguration(postfix) }
+        guard let existing, previousConfiguration == nil || invitation != nil || postfix != nil else { return }
         let lost = existing.edits(lostIn: options.file)
         guard lost.isEmpty else {
             throw CommandFailure(
                 "\(files.configurationPath) was not changed: the settings of \(postfix ?? "the cluster") would replace "
-                    + "your own (\(printable(listed(lost)))). To give them up, add --replace")
+                    + "your own (\(printable(formatList(lost)))). To give them up, add --replace")
         }
         try existing.copyComments(to: &options.file)
     }
 
-    private static let leavingCluster = CommandFailure(
+    private static let leavingClusterError = CommandFailure(
         "nothing was changed: this host would leave its cluster, or get another name or secret. "
             + "If that is intended, add --replace")
 
@@ -53,15 +57,15 @@ struct SetupDraft {
         let question = "All hosts of the cluster, separated by commas (empty: only this one)"
         let answer = arguments.text("hosts") ?? (isAsking ? SetupOptions.ask(question) : nil)
         let node = arguments.text("node")
-        if let member = former.host, let node, node != member { throw leavingCluster }
-        guard let hosts = answer?.listItems.map(ClusterPlan.entry) ?? invitation?.hosts else { return former }
+        if let member = former.host, let node, node != member { throw leavingClusterError }
+        guard let hosts = answer?.listItems.map(ClusterPlan.hostEntry) ?? invitation?.hosts else { return former }
         guard hosts.count != 1, Set(hosts).count == hosts.count else {
             throw UsageError("--hosts: expected three or more different hosts; for a single node, omit the option")
         }
         guard let member = former.host else {
             return ClusterPlan(hosts: hosts, host: hosts.isEmpty ? nil : try thisHost(of: hosts, node))
         }
-        if hosts.isEmpty || former.hosts.contains(member) && !hosts.contains(member) { throw leavingCluster }
+        if hosts.isEmpty || former.hosts.contains(member) && !hosts.contains(member) { throw leavingClusterError }
         return ClusterPlan(hosts: hosts, host: member)
     }
 
@@ -86,10 +90,10 @@ struct SetupDraft {
                 }
         }
         if invited.map(known.contains) ?? !known.isEmpty { return }
-        if former?.has("cluster.secretFiles") != true {
-            options.files["cluster.secret"] = Array(((invited ?? SetupOptions.newSecret()) + "\n").utf8)
+        if previousConfiguration?.has("cluster.secretFiles") != true {
+            options.filesToWrite["cluster.secret"] = Array(((invited ?? SetupOptions.newSecret()) + "\n").utf8)
         } else if invited != nil {
-            throw Self.leavingCluster
+            throw Self.leavingClusterError
         }
     }
 
@@ -105,11 +109,11 @@ struct SetupDraft {
         }
         let (text, files) = try await JoinSettings.fetch(invitation, for: own, directory: options.directory)
         options.file = try ConfigurationEditor(text)
-        options.files.merge(files) { secret, _ in secret }
+        options.filesToWrite.merge(files) { secret, _ in secret }
         if !options.arguments.has("hostname") { try options.file.adoptPublicName() }
     }
 
-    private mutating func convert(_ directory: String) throws {
+    private mutating func importPostfixConfiguration(_ directory: String) throws {
         let own = options.file
         if let upstream = options.upstreamNames.first {
             throw CommandFailure(
@@ -134,21 +138,23 @@ struct SetupDraft {
         } catch {
             throw CommandFailure("cannot convert \(directory): \(error.text)")
         }
-        (unconverted, report) = (options, conversion.report)
-        options.file = try SetupTemplate.file(for: own, sections: conversion.lines)
+        (optionsBeforeConversion, conversionReport) = (options, conversion.report)
+        options.file = try SetupTemplate.file(for: own, sections: conversion.configurationLines)
         for section in ["senderReputation", "health", "admin", "api", "tracking"] {
             try options.file.setMembers(section, own[section] ?? [:])
         }
         try applyHostOptions()
-        options.files.merge(conversion.files) { $1 }
-        options.files["postfix-differences.txt"] = Array(report.utf8)
+        options.filesToWrite.merge(conversion.files) { $1 }
+        options.filesToWrite["postfix-differences.txt"] = Array(conversionReport.utf8)
     }
 }
 
 extension PostfixConversion {
     fileprivate var report: String {
         var lines = differences.isEmpty ? [] : ["Differences from Postfix:"] + differences.map { "- " + printable($0) }
-        if !ignored.isEmpty { lines.append("Not needed in Baton: " + printable(ignored.joined(separator: ", "))) }
+        if !ignoredSettings.isEmpty {
+            lines.append("Not needed in Baton: " + printable(ignoredSettings.joined(separator: ", ")))
+        }
         return lines.map { $0 + "\n" }.joined()
     }
 }

@@ -11,7 +11,7 @@ struct SetupFiles {
     var configurationPath: String { directory + "/baton.json5" }
 
     /// Whether `baton.service` reads these files.
-    var isForService: Bool { FileAccess.resolved(directory) == FileAccess.resolved("/etc/baton") }
+    var isServiceDirectory: Bool { FileAccess.resolved(directory) == FileAccess.resolved("/etc/baton") }
 
     /// The node resolves a relative path against the configuration's directory, and not the working directory.
     static func absolute(_ path: String) -> String {
@@ -39,18 +39,19 @@ struct SetupFiles {
             for (name, bytes) in files where FileContent.read("\(directory)/\(name)") != bytes {
                 let file = "\(directory)/\(name)"
                 try makeParent(of: file)
-                written.append((file, try keepFormer(file)))
+                written.append((file, try backUpExistingFile(file)))
                 try write(bytes, to: file)
             }
             let reading = Configuration.load(path: draft)
-            for warning in reading.warnings { Output.error("\(path): warning: \(warning)") }
-            try FeedbackServer.checkKeys(require(reading, or: "\(path) was not changed: the result would be invalid"))
+            for warning in reading.warnings { Output.writeError("\(path): warning: \(warning)") }
+            try FeedbackServer.checkKeys(
+                requireValid(reading, or: "\(path) was not changed: the result would be invalid"))
             guard FileContent.read(path) != text else { return !written.isEmpty }
             let target = FileAccess.resolved(path)
-            _ = try keepFormer(path)
+            _ = try backUpExistingFile(path)
             guard rename(draft, path) == 0 else { throw Self.failure(path) }
             if FileAccess.resolved(path) != target {
-                Output.error("note: \(path) is no longer a link to \(target), which was not changed")
+                Output.writeError("note: \(path) is no longer a link to \(target), which was not changed")
             }
             return true
         } catch {
@@ -60,14 +61,14 @@ struct SetupFiles {
     }
 
     /// Prints the errors of an invalid configuration, and throws.
-    func require(_ reading: Configuration.Reading, or failure: String) throws -> Configuration {
-        for error in reading.errors { Output.error("\(configurationPath): \(error)") }
+    func requireValid(_ reading: Configuration.LoadResult, or failure: String) throws -> Configuration {
+        for error in reading.errors { Output.writeError("\(configurationPath): \(error)") }
         guard let configuration = reading.configuration else { throw CommandFailure(failure) }
         return configuration
     }
 
     /// Keeps the file's current version as `PATH.before`. Returns false if the file does not exist.
-    private func keepFormer(_ path: String) throws -> Bool {
+    private func backUpExistingFile(_ path: String) throws -> Bool {
         guard access(path, F_OK) == 0 else { return false }
         unlink(path + ".before")
         guard link(path, path + ".before") == 0 else { throw Self.failure(path) }
@@ -81,7 +82,7 @@ struct SetupFiles {
         try makeParent(of: path)
         let draft = path + ".part"
         unlink(draft)
-        guard FileContent.create(bytes, at: draft), giveToService(draft), rename(draft, path) == 0 else {
+        guard FileContent.create(bytes, at: draft), chownToServiceUser(draft), rename(draft, path) == 0 else {
             throw Self.failure(path)
         }
     }
@@ -91,14 +92,14 @@ struct SetupFiles {
         if access(parent, F_OK) != 0 {
             if parent != directory { try makeParent(of: parent) }
             do throws(FileError) { try makeDirectory(parent) } catch { throw CommandFailure(error.description) }
-            guard giveToService(parent) else { throw Self.failure(parent) }
+            guard chownToServiceUser(parent) else { throw Self.failure(parent) }
         }
         guard FileAccess.isInside(FileAccess.resolved(parent), FileAccess.resolved(directory)) else {
             throw CommandFailure("\(parent) leads out of \(directory); copy \(path) yourself")
         }
     }
 
-    private func giveToService(_ path: String) -> Bool {
+    private func chownToServiceUser(_ path: String) -> Bool {
         guard let user = getpwnam("baton"), getuid() == 0 else { return true }
         return lchown(path, user.pointee.pw_uid, user.pointee.pw_gid) == 0
     }

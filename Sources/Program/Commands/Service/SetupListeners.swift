@@ -4,9 +4,9 @@ internal import Primitives
 
 /// The SMTP listeners, and who may use them. `listener` is a path, such as `smtp.listeners.0`.
 extension SetupOptions {
-    private static let health: JSON = ["listen": "0.0.0.0:7481"]
+    private static let defaultHealthSettings: JSON = ["listen": "0.0.0.0:7481"]
 
-    var listeners: [String] { file.items("smtp.listeners") }
+    var listeners: [String] { file.itemPaths("smtp.listeners") }
 
     func address(ofListener listener: String) -> HostPort? {
         file.string("\(listener).address").flatMap(HostPort.init(text:))
@@ -69,11 +69,11 @@ extension SetupOptions {
         try file.setStrings("smtp.relayFrom", to: all.filter { !former.contains($0) } + networks)
         let (removed, added) = (former.filter { !networks.contains($0) }, networks.filter { !all.contains($0) })
         if !removed.isEmpty {
-            notes.append("--relay-from replaces the list, so \(listed(removed)) may no longer relay")
+            notes.append("--relay-from replaces the list, so \(formatList(removed)) may no longer relay")
         }
         if !added.isEmpty, balancers.isEmpty {
             notes.append(
-                "\(listed(added)) may send without a login, as may anyone behind a NAT gateway or balancer there; "
+                "\(formatList(added)) may send without a login, as may anyone behind a NAT gateway or balancer there; "
                     + "name a balancer with --balancer")
         }
     }
@@ -87,7 +87,7 @@ extension SetupOptions {
             if new.isEmpty { try file.remove(path) } else { try file.setStrings(path, to: new) }
         }
         if new.isEmpty {
-            guard !former.isEmpty, file.has("health", Self.health) else { return }
+            guard !former.isEmpty, file.has("health", Self.defaultHealthSettings) else { return }
             for comment in ExistingConfiguration.healthComments { try file.removeComment(comment) }
             try file.remove("health")
         } else if let listen = file.string("health.listen") {
@@ -95,7 +95,7 @@ extension SetupOptions {
             notes.append(
                 "health.listen stays on \(listen); a balancer on another host needs an address that it reaches")
         } else {
-            try file.setMembers("health", Self.health)
+            try file.setMembers("health", Self.defaultHealthSettings)
         }
     }
 

@@ -9,10 +9,10 @@ struct SetupOptions {
     let arguments: Arguments
     let directory: String
     /// Whether to prompt for missing options.
-    var isAsking = false
+    var promptsForMissingOptions = false
     var file: ConfigurationEditor
     /// The files to write beside the configuration.
-    var files: [String: [UInt8]] = [:]
+    var filesToWrite: [String: [UInt8]] = [:]
     /// What to tell the operator if the change succeeds.
     var notes: [String] = []
     var warnings: [String] = []
@@ -20,16 +20,18 @@ struct SetupOptions {
     mutating func apply() throws {
         try applyUpstream()
         try applyAccess(
-            relayFrom: answer("relay-from", "Other hosts that may relay, such as 10.0.0.20 (empty: none)")?.listItems,
-            balancers: answer("balancer", "Address of the load balancer in front of the nodes (empty: none)")?.listItems
+            relayFrom: optionValueOrPrompt("relay-from", "Other hosts that may relay, such as 10.0.0.20 (empty: none)")?
+                .listItems,
+            balancers: optionValueOrPrompt(
+                "balancer", "Address of the load balancer in front of the nodes (empty: none)")?.listItems
         )
         try applyPorts()
         try applySenders()
         try applyServices()
     }
 
-    func answer(_ option: String, _ question: String, if isRelevant: Bool = true) -> String? {
-        arguments.text(option) ?? (isAsking && isRelevant ? Self.ask(question) : nil)
+    func optionValueOrPrompt(_ option: String, _ question: String, if isRelevant: Bool = true) -> String? {
+        arguments.text(option) ?? (promptsForMissingOptions && isRelevant ? Self.ask(question) : nil)
     }
 
     static func ask(_ question: String) -> String? {
@@ -42,17 +44,17 @@ struct SetupOptions {
         var others = file
         try others.remove(path)
         let taken = others.text.namedFiles.compactMap { $0.path.split(bytes: "/").last }
-        let unused = Self.unused(name, among: taken)
-        files[unused] = bytes
+        let unused = Self.uniqueName(name, among: taken)
+        filesToWrite[unused] = bytes
         return unused
     }
 
-    static func unused(_ name: String, among taken: [String]) -> String {
+    static func uniqueName(_ name: String, among taken: [String]) -> String {
         ([name] + taken.indices.map { "\(name)-\($0 + 2)" }).first { !taken.contains($0) } ?? name
     }
 
     func exists(_ file: String) -> Bool {
-        files[file] != nil || access(file.hasPrefix("/") ? file : "\(directory)/\(file)", F_OK) == 0
+        filesToWrite[file] != nil || access(file.hasPrefix("/") ? file : "\(directory)/\(file)", F_OK) == 0
     }
 
     static func newSecret() -> String {

@@ -17,7 +17,7 @@ extension SetupOptions {
 
     private var catchAllRoute: String? {
         let conditions = ["recipientDomain", "senderDomain", "sender", "user", "client", "header", "size", "priority"]
-        return file.items("routes").first { !file.keys($0).contains(where: conditions.contains) }
+        return file.itemPaths("routes").first { !file.keys($0).contains(where: conditions.contains) }
     }
 
     var mainUpstreams: [String] { catchAllRoute.map { file.strings("\($0).upstreams") } ?? upstreamNames }
@@ -43,7 +43,7 @@ extension SetupOptions {
         } else if places.isEmpty {
             try file.setStrings(fallback, to: file.strings(fallback) + [name])
         }
-        if file.items("routes").count > 1 {
+        if file.itemPaths("routes").count > 1 {
             notes.append("--role applies to the catch-all route; the other routes are unchanged")
         } else if !places.isEmpty, file.keys(route) == ["upstreams"], Set(file.strings(main)) == Set(upstreamNames) {
             try file.remove("routes")
@@ -52,11 +52,11 @@ extension SetupOptions {
 
     /// The paths at which other settings name an upstream.
     func references(to name: String) -> [String] {
-        let lists = file.items("routes").flatMap { ["\($0).upstreams", "\($0).fallback"] }
+        let lists = file.itemPaths("routes").flatMap { ["\($0).upstreams", "\($0).fallback"] }
         return (lists + ["delivery.bounces.upstreams"]).flatMap { occurrences(of: name, in: $0) }
     }
 
     private func occurrences(of name: String, in path: String) -> [String] {
-        file.string(path) == name ? [path] : file.items(path).flatMap { occurrences(of: name, in: $0) }
+        file.string(path) == name ? [path] : file.itemPaths(path).flatMap { occurrences(of: name, in: $0) }
     }
 }

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// The forced sender, and the sender of bounces.
 extension SetupOptions {
-    private static let bounceSender = "delivery.bounces.from"
+    private static let bounceSenderPath = "delivery.bounces.from"
 
     mutating func applySenders() throws {
         let clients = arguments.texts("client").flatMap(\.listItems)
@@ -19,16 +19,16 @@ extension SetupOptions {
             // Each network gets its own rule, because lists of networks cannot be ordered from wide to narrow.
             let groups = clients.isEmpty || senderRule(for: clients) != nil ? [clients] : clients.map { [$0] }
             for group in groups {
-                if sender.isEmpty { try stopForcing(on: group) } else { try force(sender, on: group) }
+                if sender.isEmpty { try stopForcingSender(on: group) } else { try forceSender(sender, on: group) }
             }
             if !sender.isEmpty { explainEffects(of: sender, on: clients) }
         }
-        try file.update(Self.bounceSender, arguments.text("bounce-from"))
+        try file.update(Self.bounceSenderPath, arguments.text("bounce-from"))
     }
 
     /// The rewrite rules that only force a sender.
     private var senderRules: [String] {
-        file.items("rewrite").filter {
+        file.itemPaths("rewrite").filter {
             Set(file.keys($0)).subtracting(["client", "continue"]) == ["envelopeSender", "fromAddress"]
         }
     }
@@ -39,7 +39,7 @@ extension SetupOptions {
         senderRules.first { Set(file.strings("\($0).client").networks) == Set(clients.networks) }
     }
 
-    private mutating func force(_ sender: String, on clients: [String]) throws {
+    private mutating func forceSender(_ sender: String, on clients: [String]) throws {
         guard let address = Address(addressOrDomain: sender) else {
             throw UsageError("--force-sender: expected a mail address or @DOMAIN, got \(sender)")
         }
@@ -54,8 +54,8 @@ extension SetupOptions {
             try file.insert(condition.merging(senders).adding("continue", true), into: "rewrite", at: index)
         }
         // A provider that accepts only this sender would reject bounces from any other.
-        if clients.isEmpty, !address.localPart.isEmpty, [nil, former].contains(file.string(Self.bounceSender)) {
-            try file.set(Self.bounceSender, to: sender)
+        if clients.isEmpty, !address.localPart.isEmpty, [nil, former].contains(file.string(Self.bounceSenderPath)) {
+            try file.set(Self.bounceSenderPath, to: sender)
         }
     }
 
@@ -65,19 +65,19 @@ extension SetupOptions {
             let networks = file.strings("\(rule).client").networks
             return networks.isEmpty || networks.contains { $0.covers(network) }
         }
-        return file.items("rewrite").lastIndex(where: wider.contains).map { $0 + 1 } ?? 0
+        return file.itemPaths("rewrite").lastIndex(where: wider.contains).map { $0 + 1 } ?? 0
     }
 
-    private mutating func stopForcing(on clients: [String]) throws {
+    private mutating func stopForcingSender(on clients: [String]) throws {
         guard let rule = senderRule(for: clients) else {
             let others = senderRules.map { file.strings("\($0).client").joined(separator: ",") }
                 .map { $0.isEmpty ? "no --client" : "--client \($0)" }
             let remedy = others.isEmpty ? "see rewrite in the file" : "to remove another, give \(others.listed("or"))"
             return notes.append(
-                "no rule forces a sender for \(clients.isEmpty ? "all clients" : listed(clients)); \(remedy)")
+                "no rule forces a sender for \(clients.isEmpty ? "all clients" : formatList(clients)); \(remedy)")
         }
         // The operator may have chosen the same address with --bounce-from, so it stays.
-        if clients.isEmpty, !arguments.has("bounce-from"), let sender = file.string(Self.bounceSender),
+        if clients.isEmpty, !arguments.has("bounce-from"), let sender = file.string(Self.bounceSenderPath),
             sender == file.string("\(rule).envelopeSender")
         {
             notes.append("bounces are still sent from \(sender); to undo that too, use --bounce-from ''")
@@ -86,17 +86,19 @@ extension SetupOptions {
     }
 
     private mutating func explainEffects(of sender: String, on clients: [String]) {
-        let mail = clients.isEmpty ? "all mail" : "mail from \(listed(clients))"
-        for (index, route) in file.items("routes").enumerated() {
+        let mail = clients.isEmpty ? "all mail" : "mail from \(formatList(clients))"
+        for (index, route) in file.itemPaths("routes").enumerated() {
             let patterns = senderPatterns(of: route)
             guard !patterns.isEmpty else { continue }
             warnings.append(
-                "routes[\(index)] selects mail by sender (\(listed(patterns))), but now sees \(sender) for \(mail), "
+                "routes[\(index)] selects mail by sender (\(formatList(patterns))), but now sees \(sender) for \(mail), "
                     + "which may leave by another upstream. Route by client or user, or narrow the rule with --client")
         }
         let mailbox = sender.hasPrefix("@") ? "the same name \(sender)" : sender
         notes.append("replies and bounces for \(mail) now go to \(mailbox); use a mailbox that somebody reads")
-        let own = file.items("rewrite").filter { $0 != senderRule(for: clients) && !continuingSenderRules.contains($0) }
+        let own = file.itemPaths("rewrite").filter {
+            $0 != senderRule(for: clients) && !continuingSenderRules.contains($0)
+        }
         if own.flatMap(file.keys).contains(where: ["envelopeSender", "fromAddress", "from"].contains) {
             notes.append("your own rules in rewrite still set the sender of the mail that they match")
         }

@@ -18,7 +18,7 @@ extension SetupOptions {
         }
     }
 
-    private static let copiedCertificate: JSON = ["certificateFile": "tls.pem", "privateKeyFile": "tls.key"]
+    private static let copiedCertificateSettings: JSON = ["certificateFile": "tls.pem", "privateKeyFile": "tls.key"]
 
     mutating func applyServices() throws {
         let wanted = arguments.text("services")?.listItems
@@ -53,16 +53,16 @@ extension SetupOptions {
             throw UsageError("--public-name: expected a host name such as mail.example.com, got \(name)")
         }
         // Copy the certificate and key, because the node's user usually cannot read the originals.
-        files["tls.pem"] = try arguments.text("certificate-file").map(FileContent.require)
-        files["tls.key"] = try arguments.text("key-file").map(FileContent.require)
-        let (former, isGiven) = (certificate(), files["tls.pem"] != nil || files["tls.key"] != nil)
+        filesToWrite["tls.pem"] = try arguments.text("certificate-file").map(FileContent.readOrThrow)
+        filesToWrite["tls.key"] = try arguments.text("key-file").map(FileContent.readOrThrow)
+        let (former, isGiven) = (certificate(), filesToWrite["tls.pem"] != nil || filesToWrite["tls.key"] != nil)
         if name == "", !isGiven { return try removeCertificate() }
         if isGiven || name != nil && former == nil {
             guard exists("tls.pem"), exists("tls.key"), name != "", name != nil || former != nil else {
                 throw missingCertificate(for: "TLS")
             }
             let sharing = Service.allCases.map(\.section).filter { former != nil && certificate(of: $0) == former }
-            for section in ["smtp"] + sharing { try file.setMembers(section, Self.copiedCertificate) }
+            for section in ["smtp"] + sharing { try file.setMembers(section, Self.copiedCertificateSettings) }
             if former == nil { try changeTLS(from: "off", to: "optional") }
         }
         if let name, name != file.publicName { try setPublicName(name) }
@@ -93,11 +93,11 @@ extension SetupOptions {
     private mutating func removeCertificate() throws {
         guard let name = file.publicName else { return }
         try file.removeComment(ConfigurationEditor.publicNameLabel + name)
-        guard certificate() == Self.copiedCertificate else { return }
+        guard certificate() == Self.copiedCertificateSettings else { return }
         if let service = Service.allCases.first(where: { certificate(of: $0.section) == certificate() }) {
             throw missingCertificate(for: service.rawValue)
         }
-        for (key, _) in Self.copiedCertificate.entries { try file.remove("smtp.\(key)") }
+        for (key, _) in Self.copiedCertificateSettings.entries { try file.remove("smtp.\(key)") }
         try changeTLS(from: "optional", to: "off")
     }
 
@@ -105,7 +105,7 @@ extension SetupOptions {
 
     var submissionListeners: [String] { listeners.filter { file.string("\($0).authentication") == "required" } }
 
-    private var submission: JSON {
+    private var submissionListenerSettings: JSON {
         let listener: JSON = ["address": "0.0.0.0:587", "tls": "required", "authentication": "required"]
         return balancers.isEmpty ? listener : listener.adding("proxyProtocol", balancers)
     }
@@ -113,22 +113,22 @@ extension SetupOptions {
     private mutating func enableSubmission() throws {
         let present = listeners(on: 587) + submissionListeners.filter { file.string("\($0).tls") != "implicit" }
         if let listener = present.first {
-            guard !file.has(listener, submission) else { return }
+            guard !file.has(listener, submissionListenerSettings) else { return }
             return notes.append("the listener on \(file.string("\(listener).address") ?? "") keeps its own settings")
         }
         guard certificate() != nil || file.has("smtp.certificates") else { throw missingCertificate(for: "submission") }
-        try file.insert(submission, into: "smtp.listeners")
+        try file.insert(submissionListenerSettings, into: "smtp.listeners")
     }
 
     private mutating func disableSubmission() throws {
         for listener in submissionListeners.reversed() {
-            try disable("submission", at: listener, isUnedited: file.has(listener, submission))
+            try disable("submission", at: listener, isUnedited: file.has(listener, submissionListenerSettings))
         }
     }
 
     // MARK: HTTP
 
-    private var hasFeedback: Bool { file.items("upstreams").contains { file.has("\($0).feedback") } }
+    private var hasFeedback: Bool { file.itemPaths("upstreams").contains { file.has("\($0).feedback") } }
 
     mutating func removeUnusedFeedbackListener() throws {
         if !hasFeedback, isUnedited(.feedback) { try file.remove("feedback") }
@@ -157,7 +157,7 @@ extension SetupOptions {
         if service == .tracking, file.publicName == nil { throw UsageError("tracking needs --public-name") }
         try file.setMembers(section, .members(new.entries.filter { !file.has("\(section).\($0.name)") }))
         if file.string("\(section).tokenFile") == "admin.token", !exists("admin.token") {
-            files["admin.token"] = Array((Self.newSecret() + "\n").utf8)
+            filesToWrite["admin.token"] = Array((Self.newSecret() + "\n").utf8)
         }
     }
 

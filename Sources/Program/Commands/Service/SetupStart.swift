@@ -18,9 +18,9 @@ func startNode(_ files: SetupFiles, replacing former: String?) throws {
         }
     }
     let reading = try ServiceCheck.load(files.configurationPath)
-    let data = try files.require(reading, or: "the node was not started").node.dataDirectory
+    let data = try files.requireValid(reading, or: "the node was not started").node.dataDirectory
     if let former {
-        if let obstacle = AdminClient.local(data).obstacleToEmptyQueue() {
+        if let obstacle = AdminClient.local(data).waitForEmptyQueue() {
             throw CommandFailure(
                 "the node was not started, because the former node \(former) may still have mail (\(obstacle)). Try "
                     + "again when its queue is empty, or give up that mail: systemctl stop baton; mv \(data) \(data).before"
@@ -34,17 +34,17 @@ func startNode(_ files: SetupFiles, replacing former: String?) throws {
         for name in entries.filter({ !["lost+found", "node.json"].contains($0) }) + ["node.json"] {
             guard rename("\(data)/\(name)", "\(kept)/\(name)") == 0 else { throw SetupFiles.failure("\(data)/\(name)") }
         }
-        Output.line(
+        Output.writeLine(
             "the former node \(former) had no mail; its data, with any keys, users and history, is kept in \(kept)")
     }
     try systemctl("restart")
-    Output.line("started the node")
+    Output.writeLine("started the node")
 }
 
 /// Prints the result of `baton doctor` for each upstream, and whatever else needs attention on this node.
 func examineNewNode(at data: String) {
     do {
-        var answer = try AdminClient.local(data).call(Endpoints.examination.local)
+        var answer = try AdminClient.local(data).call(Endpoints.examination.withLocalScope)
         let hasUnknownName = answer.lines.contains { $0.check == "name" && $0.result == .warn }
         answer.lines.removeAll { line in
             // A new node's peers may not be set up yet, and no feedback can have arrived.
@@ -53,10 +53,10 @@ func examineNewNode(at data: String) {
         }
         if !answer.lines.isEmpty { Output.write("\n" + DoctorText.text(answer)) }
         if hasUnknownName {
-            Output.error("note: some upstreams require a host name that is in the DNS; set one with --hostname")
+            Output.writeError("note: some upstreams require a host name that is in the DNS; set one with --hostname")
         }
     } catch {
-        Output.error(
+        Output.writeError(
             "warning: the node is untested (\((error as? CommandFailure)?.text ?? "\(error)")); run: baton doctor")
     }
 }
@@ -66,20 +66,22 @@ extension AdminClient {
     static func local(_ data: String) -> AdminClient { AdminClient(.unix(data + "/admin.sock")) }
 
     /// Nil if the node does not respond promptly.
-    private var promptStatus: StatusAnswer? {
+    private var statusIfResponsive: StatusAnswer? {
         var client = self
         client.timeout = .seconds(5)
         return try? client.call(Endpoints.status)
     }
 
-    var isAnswering: Bool { promptStatus != nil }
+    var isAnswering: Bool { statusIfResponsive != nil }
 
     /// Waits for an empty queue. Returns what is in the way if that takes too long.
-    fileprivate func obstacleToEmptyQueue() -> String? {
+    fileprivate func waitForEmptyQueue() -> String? {
         let end = Clock.instant() + .seconds(10)
         while true {
             let obstacle: String? =
-                if let promptStatus { WaitGoal.empty.missing(promptStatus) } else { "it does not respond" }
+                if let statusIfResponsive { WaitGoal.empty.unmetReason(statusIfResponsive) } else {
+                    "it does not respond"
+                }
             if obstacle == nil || Clock.instant() >= end { return obstacle }
             usleep(200_000)
         }

@@ -80,7 +80,7 @@ extension ConfigurationEditor {
     mutating func prune(_ path: String) throws {
         guard has(path) else { return }
         try remove(path)
-        if let parent = path.split(atLast: ".")?.before, keys(parent).isEmpty, items(parent).isEmpty {
+        if let parent = path.split(atLast: ".")?.before, keys(parent).isEmpty, itemPaths(parent).isEmpty {
             try prune(parent)
         }
     }

@@ -36,7 +36,7 @@ extension SetupOptions {
         if let role { try route(name(of: upstream), as: role) }
         let known = provider ?? MailProvider(upstream: name(of: upstream))
         try applyLogin(to: upstream, known)
-        try applyAuthorities(to: upstream)
+        try applyCertificateAuthorities(to: upstream)
         try applyFeedback(to: upstream, known)
         if let port = provider?.alternativePort, let address, addresses(of: upstream) == [address] {
             let other = "\(ClusterPlan.host(of: address)):\(port)"
@@ -44,7 +44,7 @@ extension SetupOptions {
         }
     }
 
-    var upstreamNames: [String] { file.items("upstreams").map(name) }
+    var upstreamNames: [String] { file.itemPaths("upstreams").map(name) }
     func name(of upstream: String) -> String { file.string("\(upstream).name") ?? "" }
     private func addresses(of upstream: String) -> [String] { file.strings("\(upstream).address") }
 
@@ -63,7 +63,7 @@ extension SetupOptions {
                 throw UsageError("--\(option) requires --provider")
             }
             let question = "Upstream server to deliver through, such as smtp.example.com:587 (empty: add it later)"
-            return (nil, answer("upstream", question))
+            return (nil, optionValueOrPrompt("upstream", question))
         }
         guard let provider = MailProvider(rawValue: name) else {
             throw UsageError("--provider: expected one of \(MailProvider.names), got \(name)")
@@ -73,7 +73,7 @@ extension SetupOptions {
 
     /// The upstream that the options mean; nil for a new one. Without a role, any address means the only upstream.
     private func findUpstream(_ given: String?, _ role: Role?) throws -> String? {
-        let all = file.items("upstreams")
+        let all = file.itemPaths("upstreams")
         if role == nil, all.count <= 1 { return all.first }
         var matches = all.filter { addresses(of: $0).contains(given ?? "") }
         // Servers on this machine differ only in their ports.
@@ -95,9 +95,9 @@ extension SetupOptions {
     /// Returns the new upstream's path.
     mutating func addUpstream(_ name: String, at address: String, _ provider: MailProvider?) throws -> String {
         let upstream = "upstreams.\(upstreamNames.count)"
-        let settings: JSON = ["name": Self.unused(name, among: upstreamNames), "address": [address]]
+        let settings: JSON = ["name": Self.uniqueName(name, among: upstreamNames), "address": [address]]
         try file.insert(settings, into: "upstreams")
-        if beginsWithTLS(address, at: upstream) { try file.set("\(upstream).implicitTls", to: true) }
+        if usesImplicitTLS(address, at: upstream) { try file.set("\(upstream).implicitTls", to: true) }
         if let provider { try addPresets(of: provider, to: upstream) }
         for comment in ExistingConfiguration.noUpstreamComments { try file.removeComment(comment) }
         return upstream
@@ -113,8 +113,8 @@ extension SetupOptions {
     private mutating func changeAddress(of upstream: String, to new: String, _ provider: MailProvider?) throws {
         let (all, onSameHost) = (addresses(of: upstream), address(of: upstream, onHostOf: new))
         let former = onSameHost ?? all.first ?? ""
-        let beganWithTLS = beginsWithTLS(former, at: upstream)
-        if onSameHost == nil { try leaveHost(of: upstream, for: new, provider) }
+        let beganWithTLS = usesImplicitTLS(former, at: upstream)
+        if onSameHost == nil { try clearHostSettings(of: upstream, for: new, provider) }
         if let provider {
             let isPreset = onSameHost != nil && MailProvider(upstream: name(of: upstream)) == provider
             if isPreset {
@@ -126,29 +126,29 @@ extension SetupOptions {
         }
         // Naming the provider again keeps a port that was chosen since.
         guard !all.contains(new), provider == nil || onSameHost == nil else { return }
-        let item = file.items("\(upstream).address").first { file.string($0) == former }
+        let item = file.itemPaths("\(upstream).address").first { file.string($0) == former }
         try file.set(item ?? "\(upstream).address", to: new)
-        if beginsWithTLS(new, at: upstream) {
+        if usesImplicitTLS(new, at: upstream) {
             if !file.has("\(upstream).implicitTls") { try file.set("\(upstream).implicitTls", to: true) }
         } else if beganWithTLS {
             try file.remove("\(upstream).implicitTls")
         }
-        if file.has("\(upstream).implicitTls", .flag(!beginsWithTLS(new, at: upstream))) {
+        if file.has("\(upstream).implicitTls", .flag(!usesImplicitTLS(new, at: upstream))) {
             notes.append("\(name(of: upstream)) keeps its implicitTls; check that this suits \(new)")
         }
     }
 
     /// Port 465 uses implicit TLS (RFC 8314 §3.3), and so does 2465 at SES and Resend.
-    private func beginsWithTLS(_ address: String, at upstream: String) -> Bool {
+    private func usesImplicitTLS(_ address: String, at upstream: String) -> Bool {
         address.hasSuffix(":465") || MailProvider(upstream: name(of: upstream)) != nil && address.hasSuffix(":2465")
     }
 
     /// Removes what setup wrote for the upstream's former host, so that the new one never receives its credentials.
-    private mutating func leaveHost(of upstream: String, for new: String, _ provider: MailProvider?) throws {
+    private mutating func clearHostSettings(of upstream: String, for new: String, _ provider: MailProvider?) throws {
         let former = addresses(of: upstream).map(ClusterPlan.host)
         guard provider != nil || !file.has("\(upstream).user") || arguments.has("user") else {
             throw UsageError(
-                "--upstream: \(ClusterPlan.host(of: new)) would receive the password for \(listed(former)); "
+                "--upstream: \(ClusterPlan.host(of: new)) would receive the password for \(formatList(former)); "
                     + "give --user and --password-file, or --user '' for no login")
         }
         if let preset = MailProvider(upstream: name(of: upstream)) {
@@ -164,7 +164,7 @@ extension SetupOptions {
         if former.count > 1 { bound.append("several addresses") }
         guard bound.isEmpty else {
             throw CommandFailure(
-                "the upstream \(name(of: upstream)) has settings that may not suit \(new): \(listed(bound)). Change it "
+                "the upstream \(name(of: upstream)) has settings that may not suit \(new): \(formatList(bound)). Change it "
                     + "in the file, or add the new one with --role main and remove the old one with --role none")
         }
         for key in provider == nil ? ["oauth"] : ["user", "passwordFile", "oauth"] {
@@ -179,7 +179,7 @@ extension SetupOptions {
         guard MailProvider(upstream: former) != nil || former.wholeMatch(of: /first|relay(-[0-9]+)?/) != nil else {
             return
         }
-        let new = Self.unused(provider?.rawValue ?? "first", among: upstreamNames.filter { $0 != former })
+        let new = Self.uniqueName(provider?.rawValue ?? "first", among: upstreamNames.filter { $0 != former })
         for path in ["\(upstream).name"] + references(to: former) { try file.set(path, to: new) }
     }
 

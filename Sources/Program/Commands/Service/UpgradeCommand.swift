@@ -26,7 +26,7 @@ struct UpgradeAnswer: Codable, Equatable {
         lines.append(Line(check: check, result: result, text: text))
     }
 
-    mutating func examine(_ path: String, _ reading: Configuration.Reading) {
+    mutating func examine(_ path: String, _ reading: Configuration.LoadResult) {
         for error in reading.errors { addFinding("configuration", .fail, "\(path): \(error)") }
         for warning in reading.warnings { addFinding("configuration", .warn, "\(path): \(warning)") }
         if reading.errors.isEmpty, reading.warnings.isEmpty {
@@ -38,12 +38,12 @@ struct UpgradeAnswer: Codable, Equatable {
         let old = status.nodes.filter { $0.version != version }.map { "\($0.name) (\($0.version ?? "unknown"))" }
         addFinding(
             "version", .pass,
-            old.isEmpty ? "all nodes run \(version)" : "\(version) would replace the version on \(listed(old))")
+            old.isEmpty ? "all nodes run \(version)" : "\(version) would replace the version on \(formatList(old))")
         examineProtocols(of: status.nodes, readable: readable)
-        announceFinalizing(of: status.nodes)
+        reportAutomaticFinalization(of: status.nodes)
         if status.nodes.count == 1 {
             addFinding("copies", .warn, "this is a single node: clients get 421 while it restarts, and try again later")
-        } else if let missing = WaitGoal.canLoseOne.missing(status) {
+        } else if let missing = WaitGoal.canLoseOne.unmetReason(status) {
             addFinding("copies", .fail, "\(missing); first run: baton wait --for can-lose-one")
         } else {
             addFinding(
@@ -51,29 +51,29 @@ struct UpgradeAnswer: Codable, Equatable {
         }
     }
 
-    private mutating func announceFinalizing(of nodes: [StatusAnswer.NodeAnswer]) {
-        let ranges = nodes.compactMap { VersionGate.announced($0.protocols) }
+    private mutating func reportAutomaticFinalization(of nodes: [StatusAnswer.NodeAnswer]) {
+        let ranges = nodes.compactMap { VersionGate.parseAnnouncedRange($0.protocols) }
         guard !ranges.contains(where: VersionGate.isTooOld),
             ranges.contains(where: {
-                $0.lowerBound < VersionGate.automatic && $0.upperBound == VersionGate.oldestPeer.version
+                $0.lowerBound < VersionGate.autoFinalizeVersion && $0.upperBound == VersionGate.oldestPeer.version
             })
         else { return }
         addFinding(
             "finalize", .warn,
-            "once all nodes are upgraded and up, the cluster finalizes itself to version \(VersionGate.automatic). That turns on "
+            "once all nodes are upgraded and up, the cluster finalizes itself to version \(VersionGate.autoFinalizeVersion). That turns on "
                 + "resending, holds on senders and alerts. You can then return to \(VersionGate.oldestPeer.release), but to no "
                 + "earlier release")
     }
 
     private mutating func examineProtocols(of nodes: [StatusAnswer.NodeAnswer], readable: ClosedRange<UInt32>) {
         func names(where matches: (ClosedRange<UInt32>) -> Bool) -> String? {
-            let found = nodes.filter { VersionGate.announced($0.protocols).map(matches) == true }
-            return found.isEmpty ? nil : listed(found.map { "\($0.name) (\($0.protocols))" })
+            let found = nodes.filter { VersionGate.parseAnnouncedRange($0.protocols).map(matches) == true }
+            return found.isEmpty ? nil : formatList(found.map { "\($0.name) (\($0.protocols))" })
         }
         // A single node can skip releases, because the data of every release opens.
         let hasPeers = nodes.count > 1
         let oldest = VersionGate.oldestPeer.release
-        let unknown = nodes.filter { VersionGate.announced($0.protocols) == nil }.map(\.name)
+        let unknown = nodes.filter { VersionGate.parseAnnouncedRange($0.protocols) == nil }.map(\.name)
         if hasPeers, let old = names(where: VersionGate.isTooOld) {
             addFinding(
                 "protocol", .fail, "this version cannot communicate with \(old); upgrade all nodes to \(oldest) first")
@@ -84,7 +84,7 @@ struct UpgradeAnswer: Codable, Equatable {
             )
         } else if hasPeers, !unknown.isEmpty {
             addFinding(
-                "protocol", .warn, "the version on \(listed(unknown)) is unknown; it must be \(oldest) or later")
+                "protocol", .warn, "the version on \(formatList(unknown)) is unknown; it must be \(oldest) or later")
         } else {
             addFinding("protocol", .pass, "this version can communicate with every node and read their data")
         }
@@ -92,7 +92,7 @@ struct UpgradeAnswer: Codable, Equatable {
 }
 
 private func upgrade(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     guard arguments.has("check") else {
         throw UsageError(
             "--check is missing: this command only checks; install with the package manager (apt install ./baton_….deb)"
@@ -112,7 +112,7 @@ private func upgrade(_ arguments: Arguments) async throws -> Int32 {
         answer.examine(
             try client.call(Endpoints.status), readable: VersionGate.readable, version: BatonVersion.current)
     }
-    try arguments.output(answer) {
+    try arguments.printResult(answer) {
         Output.write(Finding.text(answer.lines.map { Finding(result: $0.result, columns: [$0.check], text: $0.text) }))
     }
     return answer.lines.contains { $0.result == .fail } ? 1 : 0

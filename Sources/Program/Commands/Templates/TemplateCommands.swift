@@ -56,7 +56,7 @@ let templateCommands = [
 
 private func addTemplate(_ arguments: Arguments) async throws -> Int32 {
     var request = templateRequest(arguments)
-    request.name = try arguments.plain(1...1, "one name")[0]
+    request.name = try arguments.positionals(1...1, "one name")[0]
     (request.content, request.tag) = (try content(arguments), arguments.text("tag"))
     // Replace both bodies together, so that an old text body cannot contradict a corrected HTML body.
     let settings = ["subject", "dialect", "layout", "defaults"].filter { !arguments.has($0) }
@@ -67,17 +67,17 @@ private func addTemplate(_ arguments: Arguments) async throws -> Int32 {
         BroadcastText.warn(saved.warnings)
         let (name, version) = (saved.template.name, saved.template.version)
         let deleted = saved.deletedVersions.map { "; version \($0) is deleted to make room" }.joined()
-        Output.line(
+        Output.writeLine(
             saved.changed
                 ? "\(name) is saved as version \(version)\(deleted)" : "\(name) is unchanged at version \(version)")
     }
 }
 
 private func listTemplates(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     return try AdminClient(arguments).show(Endpoints.templates, arguments) { answer in
         guard !answer.templates.isEmpty else {
-            return Output.line("there are no templates; to create one, run: baton template add NAME --html FILE")
+            return Output.writeLine("there are no templates; to create one, run: baton template add NAME --html FILE")
         }
         var table = TextTable([
             ("NAME", .left), ("KEY", .left), ("VERSION", .right), ("DIALECT", .left), ("IDS", .left),
@@ -113,7 +113,7 @@ private func showTemplate(_ arguments: Arguments) async throws -> Int32 {
             for case (let name, let text?) in [
                 ("layout", answer.content.layout), ("defaults", answer.content.defaults),
             ] {
-                Output.line("--- \(name)\n\(text)")
+                Output.writeLine("--- \(name)\n\(text)")
             }
         }
         try printParts(answer.content, only: part)
@@ -123,16 +123,16 @@ private func showTemplate(_ arguments: Arguments) async throws -> Int32 {
 private func previewTemplate(_ arguments: Arguments) async throws -> Int32 {
     var request = templateRequest(arguments)
     let isUnsaved = contentOptions.contains { arguments.has($0.name) }
-    request.name = try arguments.plain(isUnsaved ? 0...0 : 1...1, "either a name, or --text or --html").first
+    request.name = try arguments.positionals(isUnsaved ? 0...0 : 1...1, "either a name, or --text or --html").first
     request.content = isUnsaved ? try content(arguments) : nil
     (request.version, request.data) = (arguments.text("version"), try json(ofFile: "data-file", arguments))
     let part = try part(arguments)
     let preview = try AdminClient(arguments).call(Endpoints.previewTemplate, request)
-    try arguments.output(preview) {
+    try arguments.printResult(preview) {
         try printParts(
             TemplateContent(dialect: .baton, subject: preview.subject, text: preview.text, html: preview.html),
             only: part)
-        if !preview.missing.isEmpty { Output.error("no value for: \(preview.missing.joined(separator: ", "))") }
+        if !preview.missing.isEmpty { Output.writeError("no value for: \(preview.missing.joined(separator: ", "))") }
     }
     return preview.rejected ? 1 : 0
 }
@@ -143,12 +143,12 @@ private func removeTemplate(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func templateName(_ arguments: Arguments) throws -> String {
-    try arguments.plain(1...1, "one name")[0]
+    try arguments.positionals(1...1, "one name")[0]
 }
 
 private func templateRequest(_ arguments: Arguments) -> TemplateRequest {
     var request = TemplateRequest()
-    (request.key, request.by) = (arguments.text("key"), invoker)
+    (request.key, request.by) = (arguments.text("key"), operatorName)
     return request
 }
 
@@ -183,7 +183,7 @@ private func text(ofFile option: String, _ arguments: Arguments) throws(CommandF
 private func json(ofFile option: String, _ arguments: Arguments) throws(CommandFailure) -> String? {
     guard let text = try text(ofFile: option, arguments) else { return nil }
     do { _ = try TemplateValue(json: text, arguments.text(option) ?? option) } catch {
-        throw CommandFailure(error.sentence, code: 2)
+        throw CommandFailure(error.textWithField, exitStatus: 2)
     }
     return text
 }
@@ -199,10 +199,12 @@ private func part(_ arguments: Arguments) throws(UsageError) -> TemplatePart? {
 private func printParts(_ content: TemplateContent, only part: TemplatePart?) throws(CommandFailure) {
     guard let part else {
         for part in TemplatePart.allCases {
-            if let text = content[part] { Output.line("--- \(part.rawValue)\n\(text.removing(suffix: "\n") ?? text)") }
+            if let text = content[part] {
+                Output.writeLine("--- \(part.rawValue)\n\(text.removing(suffix: "\n") ?? text)")
+            }
         }
         return
     }
     guard let text = content[part] else { throw CommandFailure("the template has no \(part.rawValue)") }
-    Output.export(Array(text.utf8))
+    Output.writeExportData(Array(text.utf8))
 }

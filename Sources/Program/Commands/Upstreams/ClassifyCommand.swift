@@ -18,12 +18,12 @@ let classifyCommands = [
 ]
 
 private func classify(_ arguments: Arguments) async throws -> Int32 {
-    let file = try arguments.plain(0...1, "one file at most").first ?? "-"
+    let file = try arguments.positionals(0...1, "one file at most").first ?? "-"
     var classifier = ReplyClassifier.standard
     if let rules = arguments.text("rules") {
         let text = String(decoding: try contents(of: rules), as: UTF8.self)
         do throws(ReplyRuleError) { classifier = try ReplyClassifier(extending: text, named: rules) } catch {
-            throw CommandFailure("\(error)", code: 2)
+            throw CommandFailure("\(error)", exitStatus: 2)
         }
     }
     let table = try ReplyTable(try contents(of: file), named: file == "-" ? "standard input" : file)
@@ -31,7 +31,7 @@ private func classify(_ arguments: Arguments) async throws -> Int32 {
         (
             line: reply.line,
             is: classifier.classify(
-                code: reply.code, enhanced: reply.enhanced, text: reply.text, provider: reply.provider,
+                code: reply.code, enhanced: reply.enhancedCode, text: reply.text, provider: reply.provider,
                 stage: reply.stage)
         )
     }
@@ -39,7 +39,7 @@ private func classify(_ arguments: Arguments) async throws -> Int32 {
         Output.write(try ClassifyAnswer.json(answers.map { ($0.line, $0.is) }))
     } else {
         let lines = answers.map {
-            "\($0.is.replyClass.rawValue)\t\($0.is.against.rawValue)\t\(printable($0.is.rule))\n"
+            "\($0.is.replyClass.rawValue)\t\($0.is.attribution.rawValue)\t\(printable($0.is.rule))\n"
         }
         Output.write(lines.joined())
     }
@@ -58,7 +58,7 @@ private struct ClassifyAnswer: Codable {
 
     static func json(_ answers: [(line: Int, is: Classification)]) throws -> [UInt8] {
         let items = answers.map {
-            Item(line: $0.line, class: $0.is.replyClass.rawValue, against: $0.is.against.rawValue, rule: $0.is.rule)
+            Item(line: $0.line, class: $0.is.replyClass.rawValue, against: $0.is.attribution.rawValue, rule: $0.is.rule)
         }
         return try JSONText.bytes(ClassifyAnswer(replies: items))
     }
@@ -69,7 +69,7 @@ struct ReplyTable {
     struct Row: Equatable {
         var line: Int
         var code: Int?
-        var enhanced = ""
+        var enhancedCode = ""
         var text = ""
         var provider: String?
         var stage: String?
@@ -79,15 +79,15 @@ struct ReplyTable {
 
     /// Errors start with `file:line`.
     init(_ bytes: [UInt8], named file: String) throws(CommandFailure) {
-        let table: SeparatedTable
-        do throws(SeparatedTable.Malformed) {
-            table = try SeparatedTable(bytes) { $0.contains("code") && $0.contains("text") }
+        let table: DelimitedTable
+        do throws(DelimitedTable.Malformed) {
+            table = try DelimitedTable(bytes) { $0.contains("code") && $0.contains("text") }
         } catch {
             throw Self.failure(file, error.line, error.text)
         }
         guard let header = table.header else {
             let got = table.rows.first.map { ": " + $0.fields.joined(separator: ",").prefix(60) } ?? " nothing"
-            throw Self.failure(file, table.rows.first?.line ?? 1, Self.headerExpectation + ", got" + got)
+            throw Self.failure(file, table.rows.first?.line ?? 1, Self.missingHeaderMessage + ", got" + got)
         }
         for row in table.rows {
             guard row.fields.count == header.fields.count else {
@@ -101,16 +101,16 @@ struct ReplyTable {
             }
             replies.append(
                 Row(
-                    line: row.line, code: Int(code), enhanced: named("enhanced") ?? "",
+                    line: row.line, code: Int(code), enhancedCode: named("enhanced") ?? "",
                     text: (named("text") ?? "").replacing(bytes: "\\n", with: "\n"), provider: named("provider"),
                     stage: named("stage")))
         }
     }
 
-    private static let headerExpectation = "expected a header row with code and text"
+    private static let missingHeaderMessage = "expected a header row with code and text"
 
     private static func failure(_ file: String, _ line: Int, _ text: String) -> CommandFailure {
-        CommandFailure("\(file):\(line): \(text)", code: 2)
+        CommandFailure("\(file):\(line): \(text)", exitStatus: 2)
     }
 }
 
@@ -118,16 +118,18 @@ struct ReplyTable {
 private func contents(of path: String) throws(CommandFailure) -> [UInt8] {
     let limit = 256 << 20
     let descriptor = path == "-" ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { throw CommandFailure("\(path): \(String(cString: strerror(errno)))", code: 2) }
+    guard descriptor >= 0 else { throw CommandFailure("\(path): \(String(cString: strerror(errno)))", exitStatus: 2) }
     defer { if descriptor != STDIN_FILENO { close(descriptor) } }
     var bytes: [UInt8] = []
     var chunk = [UInt8](repeating: 0, count: 1 << 16)
     while true {
         let count = chunk.withUnsafeMutableBytes { read(descriptor, $0.baseAddress, $0.count) }
         if count < 0, errno == EINTR { continue }
-        guard count >= 0 else { throw CommandFailure("\(path): \(String(cString: strerror(errno)))", code: 2) }
+        guard count >= 0 else { throw CommandFailure("\(path): \(String(cString: strerror(errno)))", exitStatus: 2) }
         if count == 0 { return bytes }
         bytes += chunk[..<count]
-        guard bytes.count <= limit else { throw CommandFailure("\(path): larger than \(limit >> 20) MiB", code: 2) }
+        guard bytes.count <= limit else {
+            throw CommandFailure("\(path): larger than \(limit >> 20) MiB", exitStatus: 2)
+        }
     }
 }

@@ -24,10 +24,10 @@ let routingCommands = [
 ]
 
 private func explain(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
+    _ = try arguments.positionals(0...0, "no arguments")
     guard arguments.text("to") != nil else { throw UsageError("--to: expected a recipient such as x@gmail.com") }
     let endpoint = Endpoints.explainRoute.query(arguments.query(.to, .from, .user, .client, .size, .header))
-    let answer = try AdminClient(arguments).report(endpoint, arguments) {
+    let answer = try AdminClient(arguments).callAndPrint(endpoint, arguments) {
         Output.write(RoutingText.explanation($0))
     }
     return answer.next == nil ? 1 : 0
@@ -35,7 +35,7 @@ private func explain(_ arguments: Arguments) async throws -> Int32 {
 
 private func reset(_ arguments: Arguments) async throws -> Int32 {
     let all = arguments.has("all")
-    let names = try arguments.plain(all ? 0...0 : 1...1, "the name of one upstream, or --all")
+    let names = try arguments.positionals(all ? 0...0 : 1...1, "the name of one upstream, or --all")
     let client = try AdminClient(arguments)
     let endpoint = names.first.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
     let bytes = try client.bytes(from: endpoint.appending([TrustParameter.at: arguments.text("at")]))
@@ -45,7 +45,7 @@ private func reset(_ arguments: Arguments) async throws -> Int32 {
     } else {
         for answer in answers {
             let place = arguments.text("at").map { " at \($0)" } ?? ""
-            Output.line("\(answer.name) was reset\(place): trust \(answer.trust)")
+            Output.writeLine("\(answer.name) was reset\(place): trust \(answer.trust)")
         }
     }
     return 0

@@ -9,7 +9,7 @@ enum RoutingText {
             ("HEADROOM", .right), ("COST", .right), ("RESULT", .right), ("SHARE", .right), ("NOW", .left),
         ])
         for upstream in answer.upstreams {
-            let probe = upstream.nextProbeSeconds.map { ", next probe in \(span($0))" } ?? ""
+            let probe = upstream.nextProbeSeconds.map { ", next probe in \(formatSeconds($0))" } ?? ""
             let now = upstream.obstacle.map { $0 + probe } ?? (upstream.name == answer.next ? "next" : "")
             table.add([
                 upstream.name, "\(upstream.tier + 1)", roundedNumber(upstream.configured),
@@ -32,18 +32,20 @@ enum RoutingText {
         }
         var remarks =
             answer.opensAt.map { ["outside the route's delivery window: the message waits until \($0)"] } ?? []
-        if let rewrite = answer.rewrite { remarks += folded("rewritten    \(printable(rewrite))", TextTable.width) }
+        if let rewrite = answer.rewrite {
+            remarks += wordWrapped("rewritten    \(printable(rewrite))", TextTable.width)
+        }
         return ([head] + remarks + [""] + table.lines + hosts).joined(separator: "\n") + "\n"
     }
 
     /// The lines about reputation and limits in `upstreams show`.
-    static func trust(_ answer: TrustAnswer) -> [String] {
+    static func reputationLines(_ answer: TrustAnswer) -> [String] {
         var lines: [String] = []
         for provider in answer.providers {
             var state = provider.state
             if let percent = provider.returningPercent { state += " at \(percent) %" }
-            if let since = provider.sinceSeconds, provider.state != "open" { state += " for \(span(since))" }
-            if let probe = provider.nextProbeSeconds { state += ", next probe in \(span(probe))" }
+            if let since = provider.sinceSeconds, provider.state != "open" { state += " for \(formatSeconds(since))" }
+            if let probe = provider.nextProbeSeconds { state += ", next probe in \(formatSeconds(probe))" }
             let counts =
                 "\(roundedNumber(provider.good.rounded())) good, \(roundedNumber(provider.refused.rounded())) refused recently"
             lines.append(
@@ -51,13 +53,13 @@ enum RoutingText {
             if provider.resultsInBlock > 0 {
                 let feedbackNote =
                     provider.refusedInBlockByFeedback > 0
-                    ? " (\(grouped(provider.refusedInBlockByFeedback)) reported by feedback)" : ""
+                    ? " (\(groupedDigits(provider.refusedInBlockByFeedback)) reported by feedback)" : ""
                 lines.append(
-                    "             \(grouped(provider.refusedInBlock)) of \(grouped(provider.resultsInBlock)) results refused\(feedbackNote)"
+                    "             \(groupedDigits(provider.refusedInBlock)) of \(groupedDigits(provider.resultsInBlock)) results refused\(feedbackNote)"
                 )
             }
             if !provider.lastReply.isEmpty {
-                lines += folded("  last reply \(printable(provider.lastReply))", TextTable.width)
+                lines += wordWrapped("  last reply \(printable(provider.lastReply))", TextTable.width)
             }
         }
         for limit in answer.limits {
@@ -73,9 +75,9 @@ enum RoutingText {
 
     /// Three significant digits at most: `70`, `0.35`, `24.5`, `1.2e-09`.
     static func roundedNumber(_ value: Double) -> String {
-        if value == value.rounded(), abs(value) < 1e15 { return grouped(Int(value)) }
+        if value == value.rounded(), abs(value) < 1e15 { return groupedDigits(Int(value)) }
         let size = abs(value)
-        if size >= 100 { return grouped(clampedInteger(value)) }
+        if size >= 100 { return groupedDigits(clampedInteger(value)) }
         if size < 0.001 { return size < 1e-6 ? "0" : "<0.001" }
         let scale: Double = size >= 10 ? 10 : size >= 1 ? 100 : 1000
         let text = "\((value * scale).rounded() / scale)"

@@ -19,22 +19,22 @@ let upstreamCommands = [
     CommandSpec(
         ["upstreams", "enable"], "re-enables a disabled upstream on all nodes", arguments: "NAME",
         options: AdminClient.options, examples: ["baton upstreams enable own"],
-        run: { try await change("enable", Endpoints.enableUpstream, $0) }),
+        run: { try await changeUpstreamState("enable", Endpoints.enableUpstream, $0) }),
     CommandSpec(
         ["upstreams", "disable"], "stops all nodes from sending new mail to an upstream", arguments: "NAME",
         options: [OptionSpec("reason", "TEXT", "a reason to record with the change")] + AdminClient.options,
         examples: ["baton upstreams disable own --reason 'maintenance until 18:00'"],
-        run: { try await change("disable", Endpoints.disableUpstream, $0) }),
+        run: { try await changeUpstreamState("disable", Endpoints.disableUpstream, $0) }),
 ]
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
-    let answer = try AdminClient(arguments).report(Endpoints.upstreams, arguments) { answer in
-        Output.line(UpstreamText.table(answer.upstreams).joined(separator: "\n"))
+    _ = try arguments.positionals(0...0, "no arguments")
+    let answer = try AdminClient(arguments).callAndPrint(Endpoints.upstreams, arguments) { answer in
+        Output.writeLine(UpstreamText.table(answer.upstreams).joined(separator: "\n"))
         Output.write(silentNodesLine(answer.silent))
         for upstream in answer.upstreams where [.down, .partial].contains(upstream.state) {
             if let failure = upstream.failure {
-                Output.line("\(upstream.name): \(printable(failure))")
+                Output.writeLine("\(upstream.name): \(printable(failure))")
             }
         }
     }
@@ -42,35 +42,38 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func show(_ arguments: Arguments) async throws -> Int32 {
-    let name = try arguments.plain(1...1, "the name of one upstream")[0]
+    let name = try arguments.positionals(1...1, "the name of one upstream")[0]
     let client = try AdminClient(arguments)
     if let provider = arguments.text("at") {
-        let trust = try client.report(Endpoints.trust[name].query(.at, provider), arguments) {
-            Output.line(RoutingText.trust($0).joined(separator: "\n"))
+        let trust = try client.callAndPrint(Endpoints.trust[name].query(.at, provider), arguments) {
+            Output.writeLine(RoutingText.reputationLines($0).joined(separator: "\n"))
         }
         return trust.providers.contains { $0.state == "blocked" } ? 1 : 0
     }
     let trust = try client.call(Endpoints.trust[name])
-    let answer = try client.report(Endpoints.upstream[name], arguments) { answer in
+    let answer = try client.callAndPrint(Endpoints.upstream[name], arguments) { answer in
         Output.write(UpstreamText.details(answer))
-        let lines = RoutingText.trust(trust)
-        if !lines.isEmpty { Output.line(lines.joined(separator: "\n")) }
+        let lines = RoutingText.reputationLines(trust)
+        if !lines.isEmpty { Output.writeLine(lines.joined(separator: "\n")) }
     }
     return answer.state == .down ? 1 : 0
 }
 
-private func change(_ verb: String, _ endpoint: Endpoint<Attribution, UpstreamsAnswer>, _ arguments: Arguments)
+private func changeUpstreamState(
+    _ verb: String, _ endpoint: Endpoint<Attribution, UpstreamsAnswer>, _ arguments: Arguments
+)
     async throws -> Int32
 {
-    let name = try arguments.plain(1...1, "the name of one upstream")[0]
+    let name = try arguments.positionals(1...1, "the name of one upstream")[0]
     let client = try AdminClient(arguments)
     let by = Output.environment("SUDO_USER") ?? Output.environment("USER")
     let body = Attribution(by: by, reason: arguments.text("reason"))
     let bytes = try client.bytes(from: endpoint[name], body)
-    if arguments.has("json") { Output.write(bytes) } else { Output.line("\(name) is \(verb)d") }
+    if arguments.has("json") { Output.write(bytes) } else { Output.writeLine("\(name) is \(verb)d") }
     let answer: UpstreamsAnswer = try client.decode(bytes)
     if verb == "disable", answer.upstreams.allSatisfy({ $0.name == name || $0.state == .disabled }) {
-        Output.error("warning: no upstream is enabled, so all mail waits; to undo, run: baton upstreams enable \(name)")
+        Output.writeError(
+            "warning: no upstream is enabled, so all mail waits; to undo, run: baton upstreams enable \(name)")
     }
     return 0
 }

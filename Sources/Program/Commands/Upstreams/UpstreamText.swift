@@ -4,7 +4,7 @@ enum UpstreamText {
     /// - Parameter isBrief: Omits the shares of a single upstream, and reputations unless one has fallen.
     static func table(_ upstreams: [UpstreamStatus], isBrief: Bool = false) -> [String] {
         let isPriced = upstreams.contains { $0.spentToday != nil }
-        var columns: [(String, TextTable.Side)] = [
+        var columns: [(String, TextTable.ColumnAlignment)] = [
             ("UPSTREAM", .left), ("STATE", .left), ("SHARE", .right), ("WANTED", .right), ("OUT/s", .right),
             ("LIMIT", .right), ("CONNS", .right), ("4xx", .right), ("5xx", .right), ("p50", .right), ("TRUST", .right),
             ("LOWEST AT", .left),
@@ -14,15 +14,15 @@ enum UpstreamText {
         for upstream in upstreams {
             let hasResults = upstream.share != nil
             var row = [
-                upstream.name, word(for: upstream), percentage(upstream.share), percentage(upstream.wantedShare),
-                rate(upstream.sentPerSecond), limit(upstream),
+                upstream.name, stateLabel(for: upstream), percentage(upstream.share), percentage(upstream.wantedShare),
+                formatRate(upstream.sentPerSecond), tightestRateLimit(upstream),
                 "\(upstream.connections)/\(upstream.maximumConnections)",
                 percentage(hasResults ? upstream.transientShare : nil),
-                percentage(hasResults ? upstream.permanentShare : nil), span(upstream.medianSeconds),
+                percentage(hasResults ? upstream.permanentShare : nil), formatSeconds(upstream.medianSeconds),
                 upstream.blind && upstream.trust == 100 ? "blind" : "\(upstream.trust)",
                 upstream.lowestAt.map { "\($0.provider) \($0.trust)" } ?? "-",
             ]
-            if isPriced { row.append(upstream.spentToday.map(money) ?? "-") }
+            if isPriced { row.append(upstream.spentToday.map(formatMoney) ?? "-") }
             table.add(row)
         }
         if isBrief, upstreams.count == 1 { table.removeColumns(["SHARE", "WANTED"]) }
@@ -34,23 +34,23 @@ enum UpstreamText {
     }
 
     /// Formats the rate limit, in messages or recipients, that is closest to being used up.
-    private static func limit(_ upstream: UpstreamStatus) -> String {
+    private static func tightestRateLimit(_ upstream: UpstreamStatus) -> String {
         let rates = upstream.limits.filter { $0.name.contains("/") && !$0.name.contains("@") && $0.limit > 0 }
         guard let tightest = rates.max(by: { $0.used / $0.limit < $1.used / $1.limit }) else { return "-" }
         let unit = tightest.name.split(separator: "/").last.map(String.init) ?? ""
-        return "\(amount(tightest.limit))/\(unit)"
+        return "\(formatAmount(tightest.limit))/\(unit)"
     }
 
-    private static func amount(_ value: Double) -> String {
-        value == value.rounded() ? grouped(clampedInteger(value)) : String(Double(Int(value * 100)) / 100)
+    private static func formatAmount(_ value: Double) -> String {
+        value == value.rounded() ? groupedDigits(clampedInteger(value)) : String(Double(Int(value * 100)) / 100)
     }
 
-    private static func money(_ value: Double) -> String {
+    private static func formatMoney(_ value: Double) -> String {
         let hundredths = clampedInteger(value * 100)
         return "\(hundredths / 100).\(hundredths % 100 < 10 ? "0" : "")\(hundredths % 100)"
     }
 
-    private static func word(for upstream: UpstreamStatus) -> String {
+    private static func stateLabel(for upstream: UpstreamStatus) -> String {
         upstream.downAt.isEmpty || upstream.state != .partial
             ? upstream.stateWord : "down at \(upstream.downAt.joined(separator: " "))"
     }
@@ -59,43 +59,46 @@ enum UpstreamText {
         var lines = table([upstream])
         lines.append("")
         lines.append(
-            "since start  \(grouped(upstream.sent)) delivered · \(grouped(upstream.deferred)) deferred · \(grouped(upstream.failed)) bounced"
+            "since start  \(groupedDigits(upstream.sent)) delivered · \(groupedDigits(upstream.deferred)) deferred · \(groupedDigits(upstream.failed)) bounced"
         )
-        lines.append("ready        \(counted(upstream.ready, "message")) waiting for this upstream")
+        lines.append("ready        \(countWithNoun(upstream.ready, "message")) waiting for this upstream")
         if let today = upstream.spentToday {
-            let month = upstream.spentThisMonth.map { " · \(money($0)) this month" } ?? ""
-            lines.append("spent        \(money(today)) today\(month)")
+            let month = upstream.spentThisMonth.map { " · \(formatMoney($0)) this month" } ?? ""
+            lines.append("spent        \(formatMoney(today)) today\(month)")
         }
         if let connect = upstream.connectSeconds, let greeting = upstream.greetingSeconds {
             let failed = percentage(upstream.failedConnections)
             lines.append(
-                "connections  \(span(connect)) to connect, \(span(greeting)) to greet; \(failed) of them failed")
+                "connections  \(formatSeconds(connect)) to connect, \(formatSeconds(greeting)) to greet; \(failed) of them failed"
+            )
         }
         if let tested = upstream.testedSeconds {
-            lines.append("tested       \(span(tested)) ago, by a check or by mail")
+            lines.append("tested       \(formatSeconds(tested)) ago, by a check or by mail")
         }
-        if let untested = upstream.untested, !untested.isEmpty { lines.append("untested     \(listed(untested))") }
+        if let untested = upstream.untested, !untested.isEmpty { lines.append("untested     \(formatList(untested))") }
         if let tls = upstream.tls { lines.append("encryption   \(tls)") }
         if let expiry = upstream.certificateExpiry { lines.append("certificate  valid until \(expiry)") }
         if upstream.blind {
             lines.append("trust        blind: this upstream sends no feedback about mail after accepting it")
         }
         if let down = upstream.downSeconds {
-            let next = upstream.nextProbeSeconds.map { ", next probe in \(span($0))" } ?? ""
-            lines.append("down         for \(span(down))\(next)")
+            let next = upstream.nextProbeSeconds.map { ", next probe in \(formatSeconds($0))" } ?? ""
+            lines.append("down         for \(formatSeconds(down))\(next)")
         }
-        if let failure = upstream.failure { lines += folded("failure      \(printable(failure))", TextTable.width) }
+        if let failure = upstream.failure {
+            lines += wordWrapped("failure      \(printable(failure))", TextTable.width)
+        }
         if let trouble = upstream.trouble { lines += troubleLines(trouble) }
         if let usual = upstream.confirmationSeconds {
-            let silence = upstream.silentSeconds.map { "; silent for \(span($0))" } ?? ""
-            lines.append("confirms     usually within \(span(usual))\(silence)")
+            let silence = upstream.silentSeconds.map { "; silent for \(formatSeconds($0))" } ?? ""
+            lines.append("confirms     usually within \(formatSeconds(usual))\(silence)")
         }
         if let reply = upstream.bounceStorm {
-            lines += folded(printable("bounce storm rejected mail is held; it says \(reply)"), TextTable.width)
+            lines += wordWrapped(printable("bounce storm rejected mail is held; it says \(reply)"), TextTable.width)
         }
         if let failovers = upstream.failovers {
-            let counts = failovers.sorted { $0.key < $1.key }.map { "\(grouped($0.value)) to \($0.key)" }
-            lines += folded("failovers    \(counts.joined(separator: " · ")) since start", TextTable.width)
+            let counts = failovers.sorted { $0.key < $1.key }.map { "\(groupedDigits($0.value)) to \($0.key)" }
+            lines += wordWrapped("failovers    \(counts.joined(separator: " · ")) since start", TextTable.width)
         }
         if upstream.state == .disabled {
             lines.append("disabled     by an operator; to undo, run: baton upstreams enable \(upstream.name)")
@@ -112,8 +115,8 @@ enum UpstreamText {
         ])
         for source in sources {
             table.add([
-                source.node, source.address, source.helo, grouped(source.sent), grouped(source.deferred),
-                grouped(source.failed),
+                source.node, source.address, source.helo, groupedDigits(source.sent), groupedDigits(source.deferred),
+                groupedDigits(source.failed),
                 "\(source.trust)", source.blockedAt.isEmpty ? "-" : printable(source.blockedAt.joined(separator: " ")),
             ])
         }
@@ -127,16 +130,16 @@ enum UpstreamText {
         }
         if let reply = trouble.reply { lines.append("last reply   \(reply)") }
         if let delay = trouble.delaySeconds {
-            let usual = trouble.usualSeconds.map { ", usually \(span($0))" } ?? ""
-            lines.append("slow         \(span(delay)) or more to reply\(usual)")
+            let usual = trouble.usualSeconds.map { ", usually \(formatSeconds($0))" } ?? ""
+            lines.append("slow         \(formatSeconds(delay)) or more to reply\(usual)")
         }
         if lines.isEmpty { lines.append("slow         accepts less mail than is waiting") }
         if !trouble.ejectedFor.isEmpty {
             let left = trouble.ejectedSeconds ?? 0
-            let next = left > 0 ? "next try in \(span(left))" : "its share is being restored"
+            let next = left > 0 ? "next try in \(formatSeconds(left))" : "its share is being restored"
             lines.append("ejected      for \(trouble.ejectedFor.joined(separator: ", ")); \(next)")
         }
         if !trouble.movedTo.isEmpty { lines.append("mail went to \(trouble.movedTo.joined(separator: ", "))") }
-        return lines.flatMap { folded(printable($0), TextTable.width) }
+        return lines.flatMap { wordWrapped(printable($0), TextTable.width) }
     }
 }

@@ -14,15 +14,15 @@ package struct UnreadableFile: Error {
 /// Limits the bytes that one file unpacks to, since a small archive can hold terabytes.
 final class UnpackingBudget {
     private let limit: Int
-    private var spent = 0
+    private var spentBytes = 0
 
     init(_ limit: Int) { self.limit = limit }
 
     func spend(_ count: Int) throws(UnreadableFile) {
-        guard count <= limit - spent else {
+        guard count <= limit - spentBytes else {
             throw UnreadableFile("it unpacks to more than \(limit >> 20) MiB; unpack it yourself, or save it as CSV")
         }
-        spent += count
+        spentBytes += count
     }
 }
 
@@ -30,7 +30,7 @@ final class UnpackingBudget {
 package struct Sheet {
     /// Such as a compressed workbook in an archive.
     private static let maximumNesting = 3
-    private static let tableEndings = [
+    private static let tableFileExtensions = [
         ".csv", ".tsv", ".tab", ".txt", ".json", ".xlsx", ".xlsm", ".xls", ".ods", ".gz", ".zip",
     ]
 
@@ -75,7 +75,7 @@ package struct Sheet {
             return sheets
         }
         for file in archive.names
-        where tableEndings.contains(where: { file.lowercased().hasSuffix($0) }) && !file.hasPrefix("__MACOSX/") {
+        where tableFileExtensions.contains(where: { file.lowercased().hasSuffix($0) }) && !file.hasPrefix("__MACOSX/") {
             sheets += try unpack(archive.read(file), named: path(file), depth: depth + 1, budget)
         }
         guard !sheets.isEmpty else {

@@ -7,7 +7,7 @@ struct Workbook {
     private(set) var sheets: [(name: String, path: String)] = []
     private let archive: ZipArchive
     private let budget: UnpackingBudget
-    private var strings: [String] = []
+    private var sharedStrings: [String] = []
     private var formats: [CellFormat] = []
     private var startsIn1904 = false
 
@@ -40,7 +40,7 @@ struct Workbook {
     private mutating func readStrings(_ path: String) throws(UnreadableFile) {
         var text = RichText()
         try XMLReader.read(path, in: archive) { event in
-            if case .end("si", _) = event { strings.append(text.take()) } else { text.read(event) }
+            if case .end("si", _) = event { sharedStrings.append(text.take()) } else { text.read(event) }
         }
     }
 
@@ -85,10 +85,10 @@ struct Workbook {
     private func value(_ stored: String, _ attributes: [String: String]) throws(UnreadableFile) -> String {
         switch attributes["t"] ?? "n" {
         case "s":
-            guard let index = Int(stored), strings.indices.contains(index) else {
+            guard let index = Int(stored), sharedStrings.indices.contains(index) else {
                 throw .damagedWorkbook("it lacks a cell's text")
             }
-            return strings[index]
+            return sharedStrings[index]
         case "b": return stored == "0" || stored == "false" ? "FALSE" : "TRUE"
         case "d": return stored.replacing(bytes: "T", with: " ")
         case "n":

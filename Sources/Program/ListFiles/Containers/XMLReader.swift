@@ -10,7 +10,7 @@ final class XMLReader {
     }
 
     /// The most bytes from one tag to the next. A cell has at most 32,767 characters.
-    private static let maximumSpan = 1 << 20
+    private static let maximumBytesBetweenTags = 1 << 20
     private static let maximumDepth = 100
 
     private var events: [Event] = []
@@ -31,7 +31,7 @@ final class XMLReader {
                     parser, $0.baseAddress?.assumingMemoryBound(to: CChar.self), Int32($0.count), $0.isEmpty ? 1 : 0)
             }
             span = reader.events.isEmpty ? span + piece.count : 0
-            guard status == XML_STATUS_OK, span <= maximumSpan, reader.depth <= maximumDepth else {
+            guard status == XML_STATUS_OK, span <= maximumBytesBetweenTags, reader.depth <= maximumDepth else {
                 throw .damagedWorkbook("\(name) is malformed")
             }
             for event in exchange(&reader.events, with: []) { try visit(event) }

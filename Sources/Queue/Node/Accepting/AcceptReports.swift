@@ -8,7 +8,7 @@ struct AcceptReports: Sendable {
         /// other nodes lost their connection to the peer.
         var deadline: Instant?
         /// When this entry expires.
-        var end: Instant
+        var expiresAt: Instant
         /// The nodes that have reported the lost peer's accepts to this node, and those that this node has reported to.
         var heardFrom: Set<ReplicaID> = []
         var reportedTo: Set<ReplicaID> = []
@@ -19,26 +19,26 @@ struct AcceptReports: Sendable {
 
     private var lostPeers: [ReplicaID: LostPeer] = [:]
     /// Journals that were accepting mail before this process started. Other copies may end with accepts that this one lacks.
-    private(set) var unsettled: [JournalID] = []
+    private(set) var journalsAwaitingTakeover: [JournalID] = []
 
     var hasLostPeers: Bool { !lostPeers.isEmpty }
-    var nextDeadline: Instant? { hasLostPeers ? lostPeers.values.lazy.map(\.end).min() : nil }
+    var nextDeadline: Instant? { hasLostPeers ? lostPeers.values.lazy.map(\.expiresAt).min() : nil }
 
     mutating func tick(at now: Instant) {
-        if hasLostPeers { lostPeers = lostPeers.filter { now < $0.value.end } }
+        if hasLostPeers { lostPeers = lostPeers.filter { now < $0.value.expiresAt } }
     }
 
     /// - Parameter isSudden: False after a timeout. The peer's clients then resubmitted long ago, so new mail need not wait.
     mutating func recordLoss(of peer: ReplicaID, isSudden: Bool, at now: Instant) {
         let end = now + Self.timeout
-        lostPeers[peer, default: LostPeer(end: end)].end = end
+        lostPeers[peer, default: LostPeer(expiresAt: end)].expiresAt = end
         if isSudden { lostPeers[peer]?.deadline = end }
     }
 
     mutating func recordReturn(of peer: ReplicaID) { lostPeers[peer] = nil }
 
     mutating func recordReport(on lost: ReplicaID, from peer: ReplicaID, at now: Instant) {
-        lostPeers[lost, default: LostPeer(end: now + Self.timeout)].heardFrom.insert(peer)
+        lostPeers[lost, default: LostPeer(expiresAt: now + Self.timeout)].heardFrom.insert(peer)
     }
 
     /// Returns each node once that needs a report on a lost peer. That includes any node that has sent a report itself, because a
@@ -57,6 +57,6 @@ struct AcceptReports: Sendable {
         }
     }
 
-    mutating func awaitTakeover(of id: JournalID) { unsettled.append(id) }
-    mutating func settle(_ id: JournalID) { unsettled.removeAll { $0 == id } }
+    mutating func awaitTakeover(of id: JournalID) { journalsAwaitingTakeover.append(id) }
+    mutating func stopAwaitingTakeover(_ id: JournalID) { journalsAwaitingTakeover.removeAll { $0 == id } }
 }

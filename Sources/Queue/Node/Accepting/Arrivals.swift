@@ -7,7 +7,7 @@ struct Arrivals: Sendable {
     /// Accepts that wait for their commit, oldest first.
     private var uncommitted = Deque<(deadline: Instant, key: MessageKey)>()
     private(set) var streams: [StreamID: Stream] = [:]
-    private var last: UInt64 = 0
+    private var lastStreamNumber: UInt64 = 0
 
     /// A large message whose content is still arriving.
     struct Stream: Sendable {
@@ -20,9 +20,9 @@ struct Arrivals: Sendable {
     }
 
     mutating func begin(in journal: JournalID) -> StreamID {
-        last += 1
-        streams[StreamID(last)] = Stream(journal: journal)
-        return StreamID(last)
+        lastStreamNumber += 1
+        streams[StreamID(lastStreamNumber)] = Stream(journal: journal)
+        return StreamID(lastStreamNumber)
     }
 
     mutating func append(_ piece: ContentPiece, to stream: StreamID) { streams[stream]?.pieces.append(piece) }

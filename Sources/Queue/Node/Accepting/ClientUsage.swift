@@ -15,18 +15,18 @@ package struct ClientUsage: Sendable {
         /// An IPv4 address, or the /64 network of an IPv6 address, which usually belongs to one customer.
         case address(String)
         /// An address to which delivery reports are sent, with its domain in lower case.
-        case reported(String)
+        case reportRecipient(String)
         /// A sender whose content was rejected at one provider (see SecondOpinions.swift).
-        case judged(String)
+        case rejectedSender(String)
     }
 
     package enum Measure: UInt8, Hashable, Sendable {
         /// Connections that are currently open. This measure has no period.
-        case open
+        case openConnections
         /// Connections opened within the period.
         case connections
         case messages, recipients, errors
-        /// Delivery reports sent to one address (`Client.reported`).
+        /// Delivery reports sent to one address (`Client.reportRecipient`).
         case reports
         /// Counts of rejected messages. `opinions`: retried at a second upstream. `confirmations`: rejected there too. `spam`:
         /// rejected there as spam.
@@ -35,7 +35,7 @@ package struct ClientUsage: Sendable {
 
     /// The limit on local counters, about 15 MB. Beyond it, new clients are neither counted nor limited until others have been idle
     /// for a period. Only an attack from 100,000 different networks reaches it.
-    package static let maximumCounts = 100_000
+    package static let maximumCounters = 100_000
     /// The most counters that are published to peers. Those closest to their limits are chosen.
     package static let maximumPublished = 256
     private static let maximumPublishedBytes = 16 << 10
@@ -54,25 +54,27 @@ package struct ClientUsage: Sendable {
     }
 
     private struct Count: Hashable {
-        /// The sequence number of the wall-clock period whose usage is in `present`. `before` holds the previous period's usage.
-        var number: Int64 = 0
-        var present: UInt32 = 0
-        var before: UInt32 = 0
+        /// The sequence number of the wall-clock period whose usage is in `currentUsage`. `previousUsage` holds the previous period's usage.
+        var periodNumber: Int64 = 0
+        var currentUsage: UInt32 = 0
+        var previousUsage: UInt32 = 0
 
         /// Advances to the period that contains `now`. If the clock went back, the counter stays in its period.
-        mutating func turn(at now: WallTime, _ period: UInt32) {
+        mutating func advancePeriod(at now: WallTime, _ period: UInt32) {
             let current = position(at: now, period).number
-            guard current > number else { return }
-            before = current == number + 1 ? present : 0
-            present = 0
-            number = current
+            guard current > periodNumber else { return }
+            previousUsage = current == periodNumber + 1 ? currentUsage : 0
+            currentUsage = 0
+            periodNumber = current
         }
 
         func used(at now: WallTime, _ period: UInt32) -> Double {
-            guard period > 0 else { return Double(present) }
+            guard period > 0 else { return Double(currentUsage) }
             let (current, part) = position(at: now, period)
-            if current <= number { return Double(present) + Double(before) * (current == number ? 1 - part : 1) }
-            return current == number + 1 ? Double(present) * (1 - part) : 0
+            if current <= periodNumber {
+                return Double(currentUsage) + Double(previousUsage) * (current == periodNumber ? 1 - part : 1)
+            }
+            return current == periodNumber + 1 ? Double(currentUsage) * (1 - part) : 0
         }
 
         private func position(at now: WallTime, _ period: UInt32) -> (number: Int64, part: Double) {
@@ -84,14 +86,14 @@ package struct ClientUsage: Sendable {
 
     private var counts: [Key: Count] = [:]
     /// When there are this many counters, the expired ones are dropped, at most once a second.
-    private var sweepAt = 1024
+    private var sweepThreshold = 1024
     private var sweptAt = WallTime(milliseconds: 0)
     /// The counters to publish, each with the fraction of its limit that it had last reached.
     private var sharesToPublish: [Key: Double] = [:]
     /// The counters that live peers have published, by node name.
-    private var heard: [String: [Key: Count]] = [:]
+    private var peerCounts: [String: [Key: Count]] = [:]
     /// The number of live nodes, including this one.
-    private var nodes = 1
+    private var liveNodeCount = 1
 
     // MARK: Counting
 
@@ -113,17 +115,17 @@ package struct ClientUsage: Sendable {
             let key = Key(client, measure, per: limit.period)
             guard makeRoom(for: key, at: now) else { continue }
             var count = counts[key] ?? Count()
-            count.turn(at: now, key.period)
-            count.present = UInt32(clamping: Int(count.present) + amount)
+            count.advancePeriod(at: now, key.period)
+            count.currentUsage = UInt32(clamping: Int(count.currentUsage) + amount)
             counts[key] = count
-            consider(key, part: count.used(at: now, key.period) / limit.count)
+            publishIfSignificant(key, part: count.used(at: now, key.period) / limit.count)
         }
     }
 
     /// The client's cluster-wide usage within the last `period`.
     package func used(_ measure: Measure, of client: Client, per period: Duration, at now: WallTime) -> Double {
         let key = Key(client, measure, per: period)
-        return heard.values.reduce(counts[key]?.used(at: now, key.period) ?? 0) {
+        return peerCounts.values.reduce(counts[key]?.used(at: now, key.period) ?? 0) {
             $0 + ($1[key]?.used(at: now, key.period) ?? 0)
         }
     }
@@ -132,42 +134,42 @@ package struct ClientUsage: Sendable {
 
     /// Counts a new connection. Returns false, without counting it, if the client has reached the limit.
     package mutating func open(by client: Client, limit: Int) -> Bool {
-        guard open(by: client) < limit else { return false }
-        let key = Key(client, .open)
-        let open = (counts[key]?.present ?? 0) + 1
-        counts[key] = Count(present: open)
-        consider(key, part: Double(open) / Double(limit))
+        guard connectionCount(by: client) < limit else { return false }
+        let key = Key(client, .openConnections)
+        let open = (counts[key]?.currentUsage ?? 0) + 1
+        counts[key] = Count(currentUsage: open)
+        publishIfSignificant(key, part: Double(open) / Double(limit))
         return true
     }
 
     /// Call this once for each `open(by:limit:)` that returned true.
     package mutating func close(by client: Client) {
-        let key = Key(client, .open)
-        guard let open = counts[key]?.present else { return }
-        counts[key] = open > 1 ? Count(present: open - 1) : nil
+        let key = Key(client, .openConnections)
+        guard let open = counts[key]?.currentUsage else { return }
+        counts[key] = open > 1 ? Count(currentUsage: open - 1) : nil
     }
 
     /// The client's open connections in the whole cluster.
-    package func open(by client: Client) -> Int {
-        let key = Key(client, .open)
-        return heard.values.reduce(Int(counts[key]?.present ?? 0)) { $0 + Int($1[key]?.present ?? 0) }
+    package func connectionCount(by client: Client) -> Int {
+        let key = Key(client, .openConnections)
+        return peerCounts.values.reduce(Int(counts[key]?.currentUsage ?? 0)) { $0 + Int($1[key]?.currentUsage ?? 0) }
     }
 
     // MARK: Memory limits
 
     private mutating func makeRoom(for key: Key, at now: WallTime) -> Bool {
-        guard counts.count >= sweepAt, counts[key] == nil else { return true }
-        guard now - sweptAt >= .seconds(1) else { return counts.count < ClientUsage.maximumCounts }
+        guard counts.count >= sweepThreshold, counts[key] == nil else { return true }
+        guard now - sweptAt >= .seconds(1) else { return counts.count < ClientUsage.maximumCounters }
         sweptAt = now
         counts = counts.filter { $1.used(at: now, $0.period) > 0 }
-        sweepAt = min(max(1024, 2 * counts.count), ClientUsage.maximumCounts)
-        return counts.count < ClientUsage.maximumCounts
+        sweepThreshold = min(max(1024, 2 * counts.count), ClientUsage.maximumCounters)
+        return counts.count < ClientUsage.maximumCounters
     }
 
     /// Marks a counter for publishing once it reaches a quarter of the limit, divided by the number of nodes.
-    private mutating func consider(_ key: Key, part: Double) {
+    private mutating func publishIfSignificant(_ key: Key, part: Double) {
         // Assume at least three nodes: none are known before the first heartbeat, and early connections may stay open.
-        guard part * Double(4 * max(nodes, 3)) >= 1 else { return }
+        guard part * Double(4 * max(liveNodeCount, 3)) >= 1 else { return }
         guard sharesToPublish[key] != nil || sharesToPublish.count < 16 * ClientUsage.maximumPublished else { return }
         sharesToPublish[key] = part
     }
@@ -176,18 +178,18 @@ package struct ClientUsage: Sendable {
 // MARK: - Sharing
 
 extension ClientUsage {
-    static let record = "clients"
+    static let gossipKey = "clients"
     private static let format: UInt8 = 1
 
     /// Sets the live nodes, including this one, and discards the counters of all others.
-    mutating func nodes(alive names: [String]) {
-        nodes = max(1, names.count)
-        for name in heard.keys where !names.contains(name) { heard[name] = nil }
+    mutating func updateNodes(alive names: [String]) {
+        liveNodeCount = max(1, names.count)
+        for name in peerCounts.keys where !names.contains(name) { peerCounts[name] = nil }
     }
 
     /// Encodes the counters for gossip; nil if there are no live peers.
     mutating func publish(at now: WallTime) -> [UInt8]? {
-        guard nodes > 1 else { return nil }
+        guard liveNodeCount > 1 else { return nil }
         sharesToPublish = sharesToPublish.filter { key, _ in
             counts[key].map { $0.used(at: now, key.period) > 0 } ?? false
         }
@@ -200,10 +202,10 @@ extension ClientUsage {
             writer.write(key.client.kind)
             writer.writeString(key.client.name)
             writer.write(key.measure.rawValue)
-            writer.writeVariable(UInt64(key.period))
-            writer.writeVariable(UInt64(clamping: count.number))
-            writer.writeVariable(UInt64(count.present))
-            writer.writeVariable(UInt64(count.before))
+            writer.writeVarint(UInt64(key.period))
+            writer.writeVarint(UInt64(clamping: count.periodNumber))
+            writer.writeVarint(UInt64(count.currentUsage))
+            writer.writeVarint(UInt64(count.previousUsage))
         }
         return writer.bytes
     }
@@ -214,25 +216,25 @@ extension ClientUsage {
         var reader = ByteReader(value)
         if (try? reader.read(UInt8.self)) == ClientUsage.format {
             while !reader.isAtEnd, found.count < ClientUsage.maximumPublished,
-                let (key, count) = ClientUsage.next(&reader)
+                let (key, count) = ClientUsage.readCounter(&reader)
             {
                 // Skip counters of kinds that only a newer version knows.
                 if let key { found[key] = count }
             }
         }
-        heard[node] = found.isEmpty ? nil : found
+        peerCounts[node] = found.isEmpty ? nil : found
     }
 
-    private static func next(_ reader: inout ByteReader) -> (Key?, Count)? {
+    private static func readCounter(_ reader: inout ByteReader) -> (Key?, Count)? {
         do throws(MalformedBytes) {
             let kind = try reader.read(UInt8.self)
             let client = Client(kind: kind, name: try reader.readText())
             let measure = Measure(rawValue: try reader.read())
-            let period = Duration.seconds(Int64(clamping: min(try reader.readVariable(), 1 << 32)))
+            let period = Duration.seconds(Int64(clamping: min(try reader.readVarint(), 1 << 32)))
             var count = Count()
-            count.number = Int64(clamping: try reader.readVariable())
-            count.present = UInt32(clamping: try reader.readVariable())
-            count.before = UInt32(clamping: try reader.readVariable())
+            count.periodNumber = Int64(clamping: try reader.readVarint())
+            count.currentUsage = UInt32(clamping: try reader.readVarint())
+            count.previousUsage = UInt32(clamping: try reader.readVarint())
             guard let client, let measure else { return (nil, count) }
             return (Key(client, measure, per: period), count)
         } catch {
@@ -245,22 +247,22 @@ extension ClientUsage.Client {
     fileprivate var kind: UInt8 {
         switch self {
         case .address: 0
-        case .reported: 2
-        case .judged: 3
+        case .reportRecipient: 2
+        case .rejectedSender: 3
         }
     }
 
     fileprivate var name: String {
         switch self {
-        case .address(let name), .reported(let name), .judged(let name): name
+        case .address(let name), .reportRecipient(let name), .rejectedSender(let name): name
         }
     }
 
     fileprivate init?(kind: UInt8, name: String) {
         switch kind {
         case 0: self = .address(name)
-        case 2: self = .reported(name)
-        case 3: self = .judged(name)
+        case 2: self = .reportRecipient(name)
+        case 3: self = .rejectedSender(name)
         default: return nil
         }
     }

@@ -8,7 +8,7 @@ struct Deduplicator: Sendable {
     var accepts = RecentAccepts()
     var reports = AcceptReports()
     var repeats: WaitingRepeats
-    var suspects = PossibleDuplicates()
+    var possibleDuplicates = PossibleDuplicates()
     var keys: KeyLookups
     let startedAt: Instant
     private let layout = AddressOnly()
@@ -40,11 +40,11 @@ struct Deduplicator: Sendable {
         guard let fingerprint = record.fingerprint, let accepter = journals.recordAccept(endingAt: end, in: id) else {
             return false
         }
-        let age = min(max(.zero, turn.now.wall - record.time), RecentAccepts.memory)
+        let age = min(max(.zero, turn.now.wall - record.time), RecentAccepts.retention)
         let entry = RecentAccepts.Entry(
-            fingerprint: fingerprint, id: record.id, journal: id, end: end, at: turn.now.instant + (.zero - age))
+            fingerprint: fingerprint, id: record.id, journal: id, endOffset: end, at: turn.now.instant + (.zero - age))
         accepts.record(entry, by: accepter, isDoubted: isDoubted)
-        guard age < RecentAccepts.memory, versions.mayWrite(4), !turn.has(.twinUnlisted) else { return false }
+        guard age < RecentAccepts.retention, versions.mayWrite(4), !turn.has(.twinUnlisted) else { return false }
         return accepts.twins.add(entry, messageID: record.messageIDField)
     }
 
@@ -52,16 +52,16 @@ struct Deduplicator: Sendable {
     mutating func forgetAccepts(of id: JournalID, beyond end: UInt64, _ journals: inout JournalTable) {
         guard let held = journals[id], held.recordedAcceptsEnd > end else { return }
         journals[id]?.recordAccepts(upTo: end)
-        accepts.cut(id, to: end)
+        accepts.truncate(id, to: end)
     }
 
     /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
     /// redirected to other nodes.
     mutating func tick(_ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
-        for peer in accepts.trusted where peer != cluster.settings.me {
+        for peer in accepts.nodesWithUndoubtedAccepts where peer != cluster.settings.me {
             let silence = cluster.gossip.silence(of: peer, at: turn.now.instant)
             guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silentEighthsOfLease }) ?? true else { continue }
-            accepts.doubt(peer)
+            accepts.expectResubmission(peer)
             reportAcceptsOfSilent(peer, journals, cluster, &turn)
         }
         reports.tick(at: turn.now.instant)
@@ -69,12 +69,12 @@ struct Deduplicator: Sendable {
 
     /// Whether the original's accept is committed. True if its journal is gone, since only committed accepts outlive a journal.
     func isCommitted(_ first: RecentAccepts.Entry, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
-        guard !first.isKnownCommitted, let held = journals[first.journal], !held.hasRetire else { return true }
-        return max(cluster.journals[first.journal]?.settled ?? 0, held.applied) >= first.end
+        guard !first.isKnownCommitted, let held = journals[first.journal], !held.hasRetireFrame else { return true }
+        return max(cluster.journals[first.journal]?.committedWhenCaughtUp ?? 0, held.appliedOffset) >= first.endOffset
     }
 
     mutating func fold(uncertain id: MessageID, _ queue: inout MessageQueue) {
         if let key = queue.key(of: id) { queue[key].markAsPossibleDuplicate() }
-        suspects.remove(twin: id)
+        possibleDuplicates.remove(twin: id)
     }
 }

@@ -6,7 +6,7 @@ internal import Primitives
 struct KeyLookups: Sendable {
     private struct Lookup: Sendable {
         var submissions: [(ticket: Ticket, submission: Submission)]
-        var awaited: [ReplicaID]
+        var awaitedHomes: [ReplicaID]
         let deadline: Instant
     }
 
@@ -55,15 +55,15 @@ struct KeyLookups: Sendable {
         let homes = otherHomes(of: key)
         guard !homes.isEmpty else { return nil }
         let deadline = now + Self.timeout
-        pending[key] = Lookup(submissions: [(ticket, submission)], awaited: homes, deadline: deadline)
+        pending[key] = Lookup(submissions: [(ticket, submission)], awaitedHomes: homes, deadline: deadline)
         deadlines.append((key, deadline))
         return homes
     }
 
     /// Returns true if no other home is awaited.
     mutating func stopWaiting(for home: ReplicaID, about key: Fingerprint) -> Bool {
-        pending[key]?.awaited.removeAll { $0 == home }
-        return pending[key]?.awaited.isEmpty == true
+        pending[key]?.awaitedHomes.removeAll { $0 == home }
+        return pending[key]?.awaitedHomes.isEmpty == true
     }
 
     /// Returns the submissions that have waited.

@@ -31,7 +31,7 @@ extension Deduplicator {
     /// Returns true if the submission has to wait for its key's home nodes.
     mutating func beginKeyLookup(_ ticket: Ticket, _ submission: Submission, _ turn: inout Turn) -> Bool {
         guard keys.isEnabled, let key = submission.fingerprint, key.kind == .key,
-            accepts.first(key, at: turn.now.instant) == nil,
+            accepts.originalAccept(key, at: turn.now.instant) == nil,
             let homes = keys.begin(key, ticket, submission, at: turn.now.instant)
         else { return false }
         for home in homes { turn.send(.findKey(key), to: home) }
@@ -41,7 +41,8 @@ extension Deduplicator {
     func findKey(
         _ key: Fingerprint, for peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
     ) {
-        guard let entry = accepts.first(key, at: turn.now.instant), isCommitted(entry, journals, cluster) else {
+        guard let entry = accepts.originalAccept(key, at: turn.now.instant), isCommitted(entry, journals, cluster)
+        else {
             return turn.send(.unknownKey(key), to: peer)
         }
         turn.send(.taken(entry.journal, [ConfirmedAccept(entry, at: turn.now.instant)]), to: peer)
@@ -55,7 +56,7 @@ extension Deduplicator {
         if !keys.isEnabled {
             guard cluster.otherNodes.count >= configuration.largestClusterWithoutKeyLookups else { return [] }
             keys.enable()
-            cluster.describe(Self.keyLookupsKey, Array("1".utf8))
+            cluster.publishGossip(Self.keyLookupsKey, Array("1".utf8))
         }
         let reachable = acceptReportPeers(cluster)
         let subscribers = reachable.filter { cluster.gossip.value(Self.keyLookupsKey, of: $0) == nil }
@@ -72,7 +73,7 @@ extension Deduplicator {
         since old: KeyDirectory, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
     ) {
         var copies: [ReplicaID: [JournalID: [ConfirmedAccept]]] = [:]
-        let keys = accepts.counted(RecentAccepts.memory, at: turn.now.instant) {
+        let keys = accepts.deduplicationEntriesWithin(RecentAccepts.retention, at: turn.now.instant) {
             $0.fingerprint.kind == .key
         }
         for entry in keys {

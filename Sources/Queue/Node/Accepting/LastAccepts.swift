@@ -40,14 +40,18 @@ extension Deduplicator {
     /// Reports the last accepts of a journal that this node has lost. The clients get a 451 and will resubmit, although the
     /// journal's next owner may have their messages.
     func reportLastAccepts(in id: JournalID, _ cluster: ClusterNode, _ turn: inout Turn) {
-        let last = accepts.counted(RecentAccepts.replyWindow, at: turn.now.instant) { $0.journal == id }
+        let last = accepts.deduplicationEntriesWithin(RecentAccepts.replyWindow, at: turn.now.instant) {
+            $0.journal == id
+        }
         guard !last.isEmpty else { return }
         send(acceptReportPeers(cluster), of: last, by: cluster.settings.me, &turn)
     }
 
     /// After a takeover, confirms the journal's recent accepts to the other nodes.
     func confirmAccepts(in id: JournalID, _ cluster: ClusterNode, _ turn: inout Turn) {
-        let last = accepts.counted(RecentAccepts.memory, at: turn.now.instant) { $0.journal == id }
+        let last = accepts.deduplicationEntriesWithin(RecentAccepts.retention, at: turn.now.instant) {
+            $0.journal == id
+        }
         let messages = last.suffix(Node.maximumReportedAccepts).map { ConfirmedAccept($0, at: turn.now.instant) }
         send(messages, takenIn: id, to: acceptReportPeers(cluster), cluster, &turn)
     }
@@ -80,9 +84,9 @@ extension Deduplicator {
 
     private mutating func lastAccepts(of peer: ReplicaID, _ journals: JournalTable, _ now: Now) -> [RecentAccepts.Entry]
     {
-        let accepter = accepts.number(of: peer)
-        return accepts.counted(RecentAccepts.replyWindow, at: now.instant) { entry in
-            journals[entry.journal]?.accepter == accepter
+        let accepter = accepts.accepterIndex(of: peer)
+        return accepts.deduplicationEntriesWithin(RecentAccepts.replyWindow, at: now.instant) { entry in
+            journals[entry.journal]?.accepterIndex == accepter
         }
     }
 
@@ -95,7 +99,7 @@ extension Deduplicator {
 
     /// Whether another node may still have to report accepts of a lost node to this one.
     mutating func awaitsAcceptReports(at now: Now, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
-        if !reports.unsettled.isEmpty, reviewUnsettledJournals(journals, cluster, now) { return true }
+        if !reports.journalsAwaitingTakeover.isEmpty, reviewUnsettledJournals(journals, cluster, now) { return true }
         return reports.hasLostPeers
             && reports.awaitsReport(from: acceptReportPeers(cluster), at: now.instant)
     }
@@ -105,10 +109,10 @@ extension Deduplicator {
     private mutating func reviewUnsettledJournals(_ journals: JournalTable, _ cluster: ClusterNode, _ now: Now) -> Bool
     {
         let isOverdue = now.instant - startedAt > cluster.settings.lease * 2
-        for id in reports.unsettled {
+        for id in reports.journalsAwaitingTakeover {
             let awaitsTakeover = journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false
-            if isOverdue || !awaitsTakeover { reports.settle(id) }
+            if isOverdue || !awaitsTakeover { reports.stopAwaitingTakeover(id) }
         }
-        return !reports.unsettled.isEmpty
+        return !reports.journalsAwaitingTakeover.isEmpty
     }
 }

@@ -9,11 +9,11 @@ package import SMTP
 extension Node {
 
     /// Nil if the node can accept mail now; otherwise the 4xx reply to MAIL or to the final dot.
-    package mutating func admission(at now: Now) -> Reply? {
+    package mutating func admissionRefusal(at now: Now) -> Reply? {
         state == .draining || state == .drained ? configuration.drainingReply : capacityRefusal()
     }
 
-    /// Like `admission`, for a message whose MAIL command was accepted. Such a message may finish during a drain.
+    /// Like `admissionRefusal`, for a message whose MAIL command was accepted. Such a message may finish during a drain.
     private mutating func refusalOfContent() -> Reply? {
         state == .drained ? configuration.drainingReply : capacityRefusal()
     }
@@ -30,8 +30,10 @@ extension Node {
         guard !isCutOff, let current = journals.current, cluster.isActive(current) else {
             return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
         }
-        if !journals.hasRoom { return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later") }
-        if queue.count - kept.messages >= configuration.maximumQueuedMessages {
+        if !journals.replicasHaveSpace {
+            return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later")
+        }
+        if queue.count - kept.onlyKeptMessageCount >= configuration.maximumQueuedMessages {
             return Reply(452, 4, 3, 1, "Too many messages are queued, try again later")
         }
         if journals.backlog(of: current, stored: cluster.storedEnd(of: current)) > configuration.maximumBacklog.bytes {
@@ -50,7 +52,7 @@ extension Node {
         return stream
     }
 
-    mutating func streamed(_ stream: StreamID, _ bytes: [UInt8]) {
+    mutating func appendToStream(_ stream: StreamID, _ bytes: [UInt8]) {
         guard let journal = arrivals.streams[stream]?.journal else {
             turn.emit(.streamLost(stream))
             return
@@ -72,7 +74,7 @@ extension Node {
         sealIfUnused(id)
     }
 
-    mutating func submitted(_ ticket: Ticket, _ submission: Submission) {
+    mutating func handleSubmission(_ ticket: Ticket, _ submission: Submission) {
         if let refusal = refusalOfContent() ?? rules.suspensionReply(for: submission, now)
             ?? submission.recipientCountReply
         {
@@ -94,14 +96,14 @@ extension Node {
         var record = AcceptRecord(submission, at: now.wall)
         let key: MessageKey
         let repetition = watchesSenders ? senders.findRepetition(in: submission, arrivals, configuration) : nil
-        if let repetition, mayWrite(4) { record.repeatedContent = repetition.content }
+        if let repetition, mayWrite(4) { record.repeatedContentHash = repetition.content }
         do throws(EncodingTooLong) {
             switch submission.content {
             case .inline(let content):
                 guard let current = journals.current else {
                     preconditionFailure("admission was given without a journal")
                 }
-                key = try accept(&record, prefix: submission.prefix, content: content, in: current)
+                key = try accept(&record, prefix: submission.addedHeaders, content: content, in: current)
                 holdOrBounce(key, submission, content: content)
             case .streamed(let stream):
                 guard let arriving = arrivals.end(stream) else {
@@ -109,7 +111,7 @@ extension Node {
                     return
                 }
                 defer { endStream(in: arriving.journal) }
-                key = try acceptStream(&record, arriving, stream, prefix: submission.prefix)
+                key = try acceptStream(&record, arriving, stream, prefix: submission.addedHeaders)
                 holdOrBounce(key, submission, content: arriving.header)
             }
         } catch {
@@ -119,9 +121,9 @@ extension Node {
         let journal = queue[key].journal
         if duplicates.recordAccept(record, endingAt: journals.end(of: journal), in: journal, &journals, versions, turn)
         {
-            mark(record.id, in: journal, .twin)
+            markPossibleDuplicate(record.id, in: journal, .twin)
         }
-        if duplicates.suspects.take(abandoned: record.id) { submitterGone(record.id) }
+        if duplicates.possibleDuplicates.take(abandoned: record.id) { submitterGone(record.id) }
         arrivals.awaitCommit(of: key, until: now.instant + Node.acceptTimeout)
         if has(.acceptBeforeCommit) { turn.emit(.answer(ticket, .queued(submission.id))) }
         rollIfFull()
@@ -147,7 +149,7 @@ extension Node {
         else { return try acceptInPieces(&record, prefix: prefix, content: content, in: id) }
         let run = ContentPiece(ofLast: prefix.count + content.count, before: end)
         let key = insert(Message(record, in: id, runs: [run], frame: frame, at: now), record)
-        journals.follow(id, by: .accepted(key, since: now.instant, LogEvent.Accepted(record)))
+        journals.followCommit(id, by: .accepted(key, since: now.instant, LogEvent.Accepted(record)))
         journals.recordAccept(of: key, in: id)
         return key
     }
@@ -158,7 +160,7 @@ extension Node {
         try versions.checkLength(of: record)
         let stream = arrivals.begin(in: id)
         for start in stride(from: 0, to: content.count, by: Node.inlineLimit) {
-            streamed(stream, Array(content[start...].prefix(Node.inlineLimit)))
+            appendToStream(stream, Array(content[start...].prefix(Node.inlineLimit)))
         }
         guard let arriving = arrivals.end(stream) else { preconditionFailure("the stream has just begun") }
         return try acceptStream(&record, arriving, stream, prefix: prefix)
@@ -206,7 +208,7 @@ extension Node {
         defer { mark.end() }
         queue[key].markCommitted()
         // The accept timed out and was cancelled, so its client already got a 451.
-        guard queue[key].unfinished > 0 || queue[key].ticket != nil else { return }
+        guard queue[key].unfinishedRecipientCount > 0 || queue[key].ticket != nil else { return }
         statistics.countAccepted(since: since, at: now.instant)
         flow.count(of: key, queue, now) { $0.accepted += 1 }
         if let ticket = queue[key].takeTicket() {
@@ -237,7 +239,7 @@ extension Node {
             else { continue }
             turn.emit(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
             duplicates.accepts.forget(queue[key].id)
-            journals.appendCancel(key, by: Node.ownName, reason: Node.uncommittedReason, &queue, now)
+            journals.appendCancel(key, by: Node.systemActorName, reason: Node.uncommittedReason, &queue, now)
         }
     }
 }
@@ -265,11 +267,11 @@ extension AcceptRecord {
             recipients: submission.envelope.recipients.map(\.bytes), content: .inline([]),
             size: submission.size, isEightBit: submission.hasEightBit,
             isInternationalized: submission.envelope.smtputf8,
-            prefixCount: UInt64(submission.prefix.count), fingerprint: submission.fingerprint,
+            prependedLength: UInt64(submission.addedHeaders.count), fingerprint: submission.fingerprint,
             messageIDField: submission.messageIDField,
             headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
             user: submission.user, tls: submission.tls, options: submission.envelope.options)
-        author = submission.author
+        authorHash = submission.fromAddressHash
         isUncertain = submission.hold?.isUncertain == true
     }
 }

@@ -10,16 +10,16 @@ extension Node {
 
     /// A client disconnected before it got its reply, so all nodes must expect it to resubmit the message.
     mutating func submitterGone(_ id: MessageID) {
-        let me = duplicates.accepts.number(of: configuration.replica)
-        let unheard = duplicates.accepts.doubt(id, acceptedBy: me)
+        let me = duplicates.accepts.accepterIndex(of: configuration.replica)
+        let unheard = duplicates.accepts.expectResubmission(id, acceptedBy: me)
         if let unheard {
             duplicates.send(duplicates.acceptReportPeers(cluster), of: [unheard], by: configuration.replica, &turn)
         }
         // The resubmission may still reach a node that does not recognise it.
         if let journal = queue.key(of: id).map({ queue[$0].journal }) ?? unheard?.journal {
-            mark(id, in: journal, .noReply)
+            markPossibleDuplicate(id, in: journal, .noReply)
         } else {
-            duplicates.suspects.add(abandoned: id)
+            duplicates.possibleDuplicates.add(abandoned: id)
         }
     }
 
@@ -27,9 +27,9 @@ extension Node {
 
     mutating func acceptsConfirmed(_ messages: [ConfirmedAccept], in journal: JournalID) {
         for message in messages {
-            duplicates.accepts.count(
+            duplicates.accepts.addDeduplicationEntry(
                 RecentAccepts.Entry(
-                    fingerprint: message.fingerprint, id: message.id, journal: journal, end: 0,
+                    fingerprint: message.fingerprint, id: message.id, journal: journal, endOffset: 0,
                     at: now.instant + (.zero - message.age), isKnownCommitted: true))
             endKeyLookup(message.fingerprint)
         }

@@ -27,9 +27,9 @@ package struct ProducerStatus: Sendable {
     /// The messages that are being delivered or wait for an upstream, and have not been deferred or held yet.
     package let inFlight: Int
     /// How many more messages the journal and the queue can take.
-    package let room: Int
+    package let remainingCapacity: Int
     /// Whether the events of all the journal's frames are in the event log.
-    package let isCollected: Bool
+    package let areEventsCollected: Bool
 }
 
 struct Producer: Sendable {
@@ -38,24 +38,24 @@ struct Producer: Sendable {
     /// Whether the journal belongs to a producer. It stays true after the producer has cleared its cursor.
     private(set) var isUsed = false
     /// The initial cursor, which is appended once the journal is open.
-    private(set) var first: (ticket: Ticket, cursor: CursorRecord)?
+    private(set) var initialCursor: (ticket: Ticket, cursor: CursorRecord)?
     /// On the owner: requests whose frames are not committed yet.
-    private(set) var uncommitted = 0
+    private(set) var uncommittedRequestCount = 0
     /// On the owner: the messages that were in flight at the last check, and those added since.
-    private(set) var window: [MessageKey] = []
+    private(set) var inFlightMessages: [MessageKey] = []
 
-    mutating func open(with cursor: CursorRecord, for ticket: Ticket) { first = (ticket, cursor) }
-    mutating func takeFirst() -> (ticket: Ticket, cursor: CursorRecord)? { first.take() }
+    mutating func open(with cursor: CursorRecord, for ticket: Ticket) { initialCursor = (ticket, cursor) }
+    mutating func takeInitialCursor() -> (ticket: Ticket, cursor: CursorRecord)? { initialCursor.take() }
 
     mutating func advance(to new: CursorRecord) {
         cursor = new
         isUsed = true
     }
 
-    mutating func beginRequest() { uncommitted += 1 }
-    mutating func endRequest() { uncommitted -= 1 }
-    mutating func track(_ key: MessageKey) { window.append(key) }
-    mutating func track(only keys: [MessageKey]) { window = keys }
+    mutating func beginRequest() { uncommittedRequestCount += 1 }
+    mutating func endRequest() { uncommittedRequestCount -= 1 }
+    mutating func track(_ key: MessageKey) { inFlightMessages.append(key) }
+    mutating func track(only keys: [MessageKey]) { inFlightMessages = keys }
 }
 
 /// Journals that a producer, such as a broadcast, fills. Each message is produced exactly once (`queue.md`, 'Producers').
@@ -66,18 +66,18 @@ extension Node {
     package mutating func producers(at now: Now) -> [ProducerStatus] {
         var found: [ProducerStatus] = []
         for id in journals.all where mayProduce(into: id) {
-            guard let producer = journals[id]?.producer, producer.uncommitted == 0 else { continue }
-            let window = producer.window.filter { queue.isInFlight($0, now) }
+            guard let producer = journals[id]?.producer, producer.uncommittedRequestCount == 0 else { continue }
+            let window = producer.inFlightMessages.filter { queue.isInFlight($0, now) }
             journals[id]?.producer.track(only: window)
             let unfinished = journals.unfinishedCount(in: id)
             // Leave half of the queue's capacity for other mail, and half of a checkpoint's capacity for bounces.
             let room = min(
                 (configuration.maximumQueuedMessages + 1) / 2 - queuedCount,
-                configuration.compaction.capacity / 2 - journals.retainedCount(in: id))
+                configuration.compaction.maximumCheckpointMessages / 2 - journals.retainedCount(in: id))
             found.append(
                 ProducerStatus(
                     journal: id, cursor: producer.cursor, unfinished: unfinished, inFlight: window.count,
-                    room: max(0, room), isCollected: journals.isCollected(id, records, turn)))
+                    remainingCapacity: max(0, room), areEventsCollected: journals.isCollected(id, records, turn)))
         }
         return found
     }
@@ -136,7 +136,7 @@ extension Node {
                 return "The disk is slow"
             }
         }
-        return admission(at: now).map { String(decoding: $0.text, as: UTF8.self) }
+        return admissionRefusal(at: now).map { String(decoding: $0.text, as: UTF8.self) }
     }
 
     /// Appends a produced message. Unlike a client's, it is not cancelled if its commit is late: the producer's cursor has moved
@@ -146,7 +146,7 @@ extension Node {
         guard case .inline(let content) = submission.content else { preconditionFailure("a producer cannot stream") }
         var record = AcceptRecord(submission, at: now.wall)
         record.cursor = message.cursor
-        let key = try accept(&record, prefix: submission.prefix, content: content, in: id)
+        let key = try accept(&record, prefix: submission.addedHeaders, content: content, in: id)
         journals[id]?.producer.track(key)
         if suppressions.mayBounceSuppressed(records, configuration) {
             bounceSuppressed(of: key, submission, content: content)

@@ -12,12 +12,12 @@ extension Node {
     /// waits until it is known whether the original was committed.
     mutating func interceptRepeat(_ ticket: Ticket, _ submission: Submission) -> Bool {
         guard let fingerprint = submission.fingerprint else { return false }
-        if let first = duplicates.accepts.first(fingerprint, at: now.instant) {
+        if let first = duplicates.accepts.originalAccept(fingerprint, at: now.instant) {
             if duplicates.isCommitted(first, journals, cluster) {
                 answerRepeated(ticket, submission, first.id)
                 return true
             }
-        } else if !duplicates.accepts.isHeardOf(fingerprint, at: now.instant),
+        } else if !duplicates.accepts.isReportedByPeer(fingerprint, at: now.instant),
             !duplicates.awaitsAcceptReports(at: now, journals, cluster)
         {
             return false
@@ -37,11 +37,11 @@ extension Node {
     mutating func reviewRepeats() {
         if duplicates.awaitsAcceptReports(at: now, journals, cluster) { return }
         for repeated in duplicates.repeats.takeAll() {
-            let first = duplicates.accepts.first(repeated.fingerprint, at: now.instant)
+            let first = duplicates.accepts.originalAccept(repeated.fingerprint, at: now.instant)
             if let first, duplicates.isCommitted(first, journals, cluster) {
                 answerRepeated(repeated.ticket, repeated.submission, first.id)
             } else if repeated.deadline > now.instant,
-                first != nil || duplicates.accepts.isHeardOf(repeated.fingerprint, at: now.instant)
+                first != nil || duplicates.accepts.isReportedByPeer(repeated.fingerprint, at: now.instant)
             {
                 duplicates.repeats.putBack(repeated)
             } else {

@@ -13,7 +13,7 @@ struct RecentAccepts: Sendable {
         let fingerprint: Fingerprint
         let id: MessageID
         let journal: JournalID
-        let end: UInt64
+        let endOffset: UInt64
         let at: Instant
         /// The accept is known to be committed, whatever this node's copy of the journal says.
         var isKnownCommitted = false
@@ -21,136 +21,147 @@ struct RecentAccepts: Sendable {
 
     /// A client receives its 250 within this time of the accept, or never.
     static let replyWindow = Duration.seconds(10)
-    static let memory = Duration.minutes(15)
-    /// The most entries in `counting`, and in each accepting node's list of undoubted accepts. The oldest are dropped first.
-    static let limit = 100_000
+    static let retention = Duration.minutes(15)
+    /// The most entries in `deduplicationEntries`, and in each accepting node's list of undoubted accepts. The oldest are dropped first.
+    static let maximumEntries = 100_000
 
     private struct Accepter: Sendable {
         let node: ReplicaID
-        var last = Deque<Entry>()
+        var undoubtedAccepts = Deque<Entry>()
     }
 
     private var accepters: [Accepter] = []
-    private var counting: [Fingerprint: Entry] = [:]
-    var twins = Twins()
-    private var order = Deque<Entry>()
+    private var deduplicationEntries: [Fingerprint: Entry] = [:]
+    var twins = DuplicateAcceptDetector()
+    private var evictionOrder = Deque<Entry>()
     /// Fingerprints that peers reported as doubted, and whose commit is not confirmed yet.
-    private var heard: Set<Fingerprint> = []
-    private var heardUntil = Instant(nanoseconds: .min)
+    private var peerReportedFingerprints: Set<Fingerprint> = []
+    private var peerReportsExpiry = Instant(nanoseconds: .min)
 
     /// The index that identifies an accepting node here. It is assigned on first use.
-    mutating func number(of node: ReplicaID) -> Int {
+    mutating func accepterIndex(of node: ReplicaID) -> Int {
         if let known = accepters.firstIndex(where: { $0.node == node }) { return known }
         accepters.append(Accepter(node: node))
         return accepters.count - 1
     }
 
     mutating func record(_ entry: Entry, by accepter: Int, isDoubted: Bool) {
-        if isDoubted || entry.fingerprint.kind == .key || isHeardOf(entry.fingerprint, at: entry.at) {
-            return count(entry)
+        if isDoubted || entry.fingerprint.kind == .key || isReportedByPeer(entry.fingerprint, at: entry.at) {
+            return addDeduplicationEntry(entry)
         }
-        while let first = accepters[accepter].last.first,
-            entry.at - first.at > RecentAccepts.replyWindow || accepters[accepter].last.count >= RecentAccepts.limit
+        while let first = accepters[accepter].undoubtedAccepts.first,
+            entry.at - first.at > RecentAccepts.replyWindow
+                || accepters[accepter].undoubtedAccepts.count >= RecentAccepts.maximumEntries
         {
-            _ = accepters[accepter].last.popFirst()
+            _ = accepters[accepter].undoubtedAccepts.popFirst()
         }
-        accepters[accepter].last.append(entry)
+        accepters[accepter].undoubtedAccepts.append(entry)
     }
 
     /// The original accept with this fingerprint, if it still counts.
-    func first(_ fingerprint: Fingerprint, at now: Instant) -> Entry? {
-        guard let entry = counting[fingerprint], now - entry.at < RecentAccepts.memory else { return nil }
+    func originalAccept(_ fingerprint: Fingerprint, at now: Instant) -> Entry? {
+        guard let entry = deduplicationEntries[fingerprint], now - entry.at < RecentAccepts.retention else {
+            return nil
+        }
         return entry
     }
 
-    /// The matching accepts that count (resubmissions are recognised) and are at most `age` old, in the order of `count` calls.
-    func counted(_ age: Duration, at now: Instant, where isMeant: (Entry) -> Bool) -> [Entry] {
-        (0..<order.count).compactMap { index in
-            let entry = order[index]
-            guard now - entry.at <= age, isMeant(entry), let current = counting[entry.fingerprint] else { return nil }
+    /// The matching accepts that count (resubmissions are recognised) and are at most `age` old, in the order of `addDeduplicationEntry` calls.
+    func deduplicationEntriesWithin(_ age: Duration, at now: Instant, where isMeant: (Entry) -> Bool) -> [Entry] {
+        (0..<evictionOrder.count).compactMap { index in
+            let entry = evictionOrder[index]
+            guard now - entry.at <= age, isMeant(entry), let current = deduplicationEntries[entry.fingerprint] else {
+                return nil
+            }
             return current.id == entry.id ? current : nil
         }
     }
 
     /// The messages after this journal offset whose resubmissions are recognised now, or would be if their accepts became doubted.
-    func remembered(in journal: JournalID, after offset: UInt64, at now: Instant) -> [MessageID] {
-        let last = accepters.flatMap { accepter in (0..<accepter.last.count).map { accepter.last[$0] } }
+    func recentMessageIDs(in journal: JournalID, after offset: UInt64, at now: Instant) -> [MessageID] {
+        let last = accepters.flatMap { accepter in
+            (0..<accepter.undoubtedAccepts.count).map { accepter.undoubtedAccepts[$0] }
+        }
         let entries =
             last.filter { now - $0.at <= RecentAccepts.replyWindow }
-            + counted(RecentAccepts.memory, at: now) { $0.journal == journal }
-        return entries.filter { $0.journal == journal && $0.end > offset }.map(\.id)
+            + deduplicationEntriesWithin(RecentAccepts.retention, at: now) { $0.journal == journal }
+        return entries.filter { $0.journal == journal && $0.endOffset > offset }.map(\.id)
     }
 
     /// The journal's doubted messages that were accepted again elsewhere.
-    func withTwins(in journal: JournalID, at now: Instant) -> Set<MessageID> {
-        Set(counted(RecentAccepts.memory, at: now) { $0.journal == journal && twins.hasTwin($0) }.map(\.id))
+    func duplicatedMessageIDs(in journal: JournalID, at now: Instant) -> Set<MessageID> {
+        Set(
+            deduplicationEntriesWithin(RecentAccepts.retention, at: now) { $0.journal == journal && twins.hasTwin($0) }
+                .map(\.id))
     }
 
     /// Whether a peer has reported that a message with this fingerprint may have been accepted.
-    func isHeardOf(_ fingerprint: Fingerprint, at now: Instant) -> Bool {
-        now < heardUntil && heard.contains(fingerprint)
+    func isReportedByPeer(_ fingerprint: Fingerprint, at now: Instant) -> Bool {
+        now < peerReportsExpiry && peerReportedFingerprints.contains(fingerprint)
     }
 
     mutating func absorb(of fingerprints: [Fingerprint], at now: Instant, until: Instant) {
         if fingerprints.isEmpty { return }
-        if now >= heardUntil || heard.count > RecentAccepts.limit { heard = [] }
-        heard.formUnion(fingerprints)
-        heardUntil = until
+        if now >= peerReportsExpiry || peerReportedFingerprints.count > RecentAccepts.maximumEntries {
+            peerReportedFingerprints = []
+        }
+        peerReportedFingerprints.formUnion(fingerprints)
+        peerReportsExpiry = until
         for number in accepters.indices {
             var known: [Entry] = []
-            accepters[number].last.removeAll { entry in
-                guard heard.contains(entry.fingerprint) else { return false }
+            accepters[number].undoubtedAccepts.removeAll { entry in
+                guard peerReportedFingerprints.contains(entry.fingerprint) else { return false }
                 known.append(entry)
                 return true
             }
-            for entry in known { count(entry) }
+            for entry in known { addDeduplicationEntry(entry) }
         }
     }
 
     // MARK: Replies that may have been lost
 
-    mutating func doubt(_ node: ReplicaID) {
+    mutating func expectResubmission(_ node: ReplicaID) {
         guard let number = accepters.firstIndex(where: { $0.node == node }) else { return }
-        for entry in accepters[number].last.drain() { count(entry) }
+        for entry in accepters[number].undoubtedAccepts.drain() { addDeduplicationEntry(entry) }
     }
 
     /// Doubts a single accept, searching from the newest. Returns nil if it is not among the undoubted ones.
-    mutating func doubt(_ id: MessageID, acceptedBy number: Int) -> Entry? {
-        var position = accepters[number].last.count
+    mutating func expectResubmission(_ id: MessageID, acceptedBy number: Int) -> Entry? {
+        var position = accepters[number].undoubtedAccepts.count
         while position > 0 {
             position -= 1
-            let entry = accepters[number].last[position]
+            let entry = accepters[number].undoubtedAccepts[position]
             guard entry.id != id else {
-                count(entry)
+                addDeduplicationEntry(entry)
                 return entry
             }
         }
         return nil
     }
 
-    mutating func doubtAll() {
-        for node in accepters.map(\.node) { doubt(node) }
+    mutating func expectResubmissionOfAll() {
+        for node in accepters.map(\.node) { expectResubmission(node) }
     }
 
     /// The nodes that have recent accepts which are not doubted.
-    var trusted: [ReplicaID] { accepters.filter { !$0.last.isEmpty }.map(\.node) }
+    var nodesWithUndoubtedAccepts: [ReplicaID] { accepters.filter { !$0.undoubtedAccepts.isEmpty }.map(\.node) }
 
     // MARK: Forgetting
 
     /// Forgets the accepts beyond the offset at which this node's copy was truncated. Accepts known to be committed are kept,
     /// because a copy may be truncated only in order to be replaced.
-    mutating func cut(_ journal: JournalID, to end: UInt64) {
-        forget { $0.journal == journal && $0.end > end && !$0.isKnownCommitted }
+    mutating func truncate(_ journal: JournalID, to end: UInt64) {
+        forget { $0.journal == journal && $0.endOffset > end && !$0.isKnownCommitted }
     }
 
     /// Forgets an accept that was cancelled before its client got a 250.
     mutating func forget(_ id: MessageID) { forget { $0.id == id } }
 
     private mutating func forget(where isGone: (Entry) -> Bool) {
-        var gone = counting.values.filter(isGone)
-        for entry in gone { counting[entry.fingerprint] = nil }
+        var gone = deduplicationEntries.values.filter(isGone)
+        for entry in gone { deduplicationEntries[entry.fingerprint] = nil }
         for number in accepters.indices {
-            accepters[number].last.removeAll { entry in
+            accepters[number].undoubtedAccepts.removeAll { entry in
                 guard isGone(entry) else { return false }
                 gone.append(entry)
                 return true
@@ -160,21 +171,23 @@ struct RecentAccepts: Sendable {
     }
 
     mutating func recordCommit(_ id: MessageID, by fingerprint: Fingerprint) {
-        if counting[fingerprint]?.id == id { counting[fingerprint]?.isKnownCommitted = true }
+        if deduplicationEntries[fingerprint]?.id == id { deduplicationEntries[fingerprint]?.isKnownCommitted = true }
     }
 
-    mutating func count(_ entry: Entry) {
-        heard.remove(entry.fingerprint)
-        while let oldest = order.first,
-            entry.at - oldest.at >= RecentAccepts.memory || order.count >= RecentAccepts.limit
+    mutating func addDeduplicationEntry(_ entry: Entry) {
+        peerReportedFingerprints.remove(entry.fingerprint)
+        while let oldest = evictionOrder.first,
+            entry.at - oldest.at >= RecentAccepts.retention || evictionOrder.count >= RecentAccepts.maximumEntries
         {
-            _ = order.popFirst()
-            if counting[oldest.fingerprint]?.id == oldest.id { counting[oldest.fingerprint] = nil }
+            _ = evictionOrder.popFirst()
+            if deduplicationEntries[oldest.fingerprint]?.id == oldest.id {
+                deduplicationEntries[oldest.fingerprint] = nil
+            }
         }
         if entry.isKnownCommitted { recordCommit(entry.id, by: entry.fingerprint) }
         // Keep the first entry, because resubmissions must get the original's id.
-        guard counting[entry.fingerprint] == nil else { return }
-        counting[entry.fingerprint] = entry
-        order.append(entry)
+        guard deduplicationEntries[entry.fingerprint] == nil else { return }
+        deduplicationEntries[entry.fingerprint] = entry
+        evictionOrder.append(entry)
     }
 }

@@ -19,7 +19,8 @@ extension Router {
         _ failure: Failure, _ job: JobKey, witness: Int? = nil, _ queue: inout MessageQueue, _ waits: inout Waits,
         _ turn: inout Turn
     ) {
-        let names = names(of: queue.jobs[job].message, queue.jobs[job].recipients[0], queue.jobs[job].provider, queue)
+        let names = senderAndDestinationNames(
+            of: queue.jobs[job].message, queue.jobs[job].recipients[0], queue.jobs[job].provider, queue)
         let ejected = monitor.blame(
             failure, for: queue.mail(of: job), names, witness: witness, alternatives: usableUpstreams(for: job, queue),
             at: turn.now.instant)

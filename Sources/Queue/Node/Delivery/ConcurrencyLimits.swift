@@ -12,7 +12,7 @@ extension Outbound {
     /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
     mutating func applyConcurrencyLimit(
         _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.Assignment, on id: ConnectionID,
-        _ source: LaneConnection.Source, _ queue: inout MessageQueue, _ router: inout Router,
+        _ source: LaneConnection.ResultOrigin, _ queue: inout MessageQueue, _ router: inout Router,
         _ configuration: NodeConfiguration, _ random: inout SeededRandom, _ turn: inout Turn
     ) -> [UInt32] {
         let (job, lane) = (assignment.job, source.lane)
@@ -22,7 +22,7 @@ extension Outbound {
             guard let reply = result.reply, !reply.isSuccess else { continue }
             let meaning = router.classify(
                 reply, at: result.stage, assignment.provider, queue.jobs[job].message, recipient, queue, configuration)
-            if meaning.against == .concurrency { rejected.append(recipient) }
+            if meaning.attribution == .concurrency { rejected.append(recipient) }
         }
         guard !rejected.isEmpty else { return [] }
         closeAfterPipelined(id, lane, &queue, &router, &turn)
@@ -31,7 +31,7 @@ extension Outbound {
         if source.isDirect {
             mayRetry = reduceSiteConnections(for: queue.jobs[job].direct, without: id, source, turn.now)
         } else {
-            let others = lanes[lane].pool.open - closing
+            let others = lanes[lane].pool.openCount - closing
             router.monitor.record(.concurrencyLimit(others: others), of: lane, at: turn.now.instant)
             mayRetry = others > 0 || pauseRetries(for: job, lane, queue, &router, &random, turn.now)
         }

@@ -4,26 +4,26 @@ struct ConnectionPool: Sendable {
     private(set) var idle: [ConnectionID] = []
     /// The connections that have sent a final dot, so that the next transaction can be pipelined behind it.
     private var pipelinable: [ConnectionID] = []
-    /// All connections, including those that are `connecting`.
-    private(set) var open = 0
-    private(set) var connecting = 0
+    /// All connections, including those that are `connectingCount`.
+    private(set) var openCount = 0
+    private(set) var connectingCount = 0
 
-    var busy: Int { open - idle.count }
+    var busyCount: Int { openCount - idle.count }
 
     mutating func beginConnecting() {
-        open += 1
-        connecting += 1
+        openCount += 1
+        connectingCount += 1
     }
 
     mutating func endConnecting() {
-        assert(connecting > 0)
-        connecting -= 1
+        assert(connectingCount > 0)
+        connectingCount -= 1
     }
 
     mutating func remove(_ id: ConnectionID, wasReady: Bool) {
-        open -= 1
+        openCount -= 1
         if !wasReady { endConnecting() }
-        assert(connecting <= open)
+        assert(connectingCount <= openCount)
         removeIdle(id)
         removePipelinable(id)
     }

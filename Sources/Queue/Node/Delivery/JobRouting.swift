@@ -15,7 +15,7 @@ extension Router {
     mutating func route(
         of recipient: Recipient, _ key: MessageKey, _ queue: borrowing MessageQueue, _ rules: MailRules, _ now: Now
     ) -> Int {
-        let (sender, marks) = (queue[key].reversePath, queue[key].marks)
+        let (sender, marks) = (queue[key].reversePath, queue[key].matchedRoutes)
         return redirection(of: recipient, now, rules)
             ?? route(sender: sender, recipient: recipient.address, marks: marks)
     }
@@ -33,14 +33,14 @@ extension Router {
 
     func usableUpstreams(for job: JobKey, _ queue: borrowing MessageQueue) -> Router.Mask {
         let isNullSender = queue[queue.jobs[job].message].reversePath == nil
-        return mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~queue.jobs[job].lacking
-            & monitor.usable
+        return mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~queue.jobs[job].incapableUpstreams
+            & monitor.usableUpstreams
     }
 
     func hasOtherUpstream(for key: JobKey, than lane: Int, _ queue: borrowing MessageQueue, _ now: Now) -> Bool {
         let job = queue.jobs[key]
         return hasUsable(
-            route: job.route, provider: job.provider, excluding: job.tried | job.lacking | .only(lane),
+            route: job.route, provider: job.provider, excluding: job.tried | job.incapableUpstreams | .only(lane),
             isNullSender: queue[job.message].reversePath == nil, at: now.instant)
     }
 
@@ -54,9 +54,11 @@ extension Router {
             of: recipient.failedUpstreams + [recipient.upstream]) != 0
     }
 
-    func remainingUpstreams(for job: JobKey, _ queue: borrowing MessageQueue, _ now: Now) -> FailoverPolicy.Remaining {
+    func remainingUpstreams(for job: JobKey, _ queue: borrowing MessageQueue, _ now: Now)
+        -> FailoverPolicy.RemainingUpstreams
+    {
         let isNullSender = queue[queue.jobs[job].message].reversePath == nil
-        let excluded = queue.jobs[job].tried | queue.jobs[job].lacking
+        let excluded = queue.jobs[job].tried | queue.jobs[job].incapableUpstreams
         if hasUsable(
             route: queue.jobs[job].route, provider: queue.jobs[job].provider, excluding: excluded,
             isNullSender: isNullSender, at: now.instant)
@@ -65,13 +67,14 @@ extension Router {
         }
         let untried = mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~excluded
         if untried == 0 { return .nothing }
-        return untried & ~monitor.off == 0 ? .disabled : .unavailable
+        return untried & ~monitor.disabledUpstreams == 0 ? .disabled : .unavailable
     }
 
     /// The lifetime configured on the route of the entry's first recipient, if any.
     func lifetimeOfRoute(_ key: MessageKey, _ entry: ParkedKey, _ queue: borrowing MessageQueue) -> Duration? {
         for recipient in queue[key].recipients where recipient.state == .parked(entry) {
-            let route = route(sender: queue[key].reversePath, recipient: recipient.address, marks: queue[key].marks)
+            let route = route(
+                sender: queue[key].reversePath, recipient: recipient.address, marks: queue[key].matchedRoutes)
             return lifetime(route: route)
         }
         return nil
@@ -81,7 +84,7 @@ extension Router {
         let sender = queue[key].reversePath
         return queue[key].recipients.contains {
             guard $0.state == .parked(entry) else { return false }
-            let route = route(sender: sender, recipient: $0.address, marks: queue[key].marks)
+            let route = route(sender: sender, recipient: $0.address, marks: queue[key].matchedRoutes)
             let upstreams = mask(route: route, isNullSender: sender == nil)
             return self.upstreams.indices.contains {
                 upstreams & (1 << Router.Mask($0)) != 0 && monitor.health[$0].isUsable
@@ -89,14 +92,18 @@ extension Router {
         }
     }
 
-    func names(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID, _ queue: borrowing MessageQueue)
+    func senderAndDestinationNames(
+        of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID, _ queue: borrowing MessageQueue
+    )
         -> UpstreamMonitor.Names
     {
-        (queue[key].reversePath?.description ?? "<>", placeName(of: key, recipient, provider, queue))
+        (queue[key].reversePath?.description ?? "<>", providerOrDomainName(of: key, recipient, provider, queue))
     }
 
     /// The provider's name, or the recipient's domain if it has no known provider.
-    func placeName(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID, _ queue: borrowing MessageQueue)
+    func providerOrDomainName(
+        of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID, _ queue: borrowing MessageQueue
+    )
         -> String
     {
         provider == .other
@@ -124,7 +131,7 @@ extension Router {
     }
 
     func failoverContext(
-        of recipient: UInt32, _ job: JobKey, _ source: LaneConnection.Source, _ queue: borrowing MessageQueue,
+        of recipient: UInt32, _ job: JobKey, _ source: LaneConnection.ResultOrigin, _ queue: borrowing MessageQueue,
         _ cluster: ClusterNode, _ configuration: NodeConfiguration, _ now: Now
     ) -> FailoverPolicy.Context {
         let key = queue.jobs[job].message
@@ -132,7 +139,7 @@ extension Router {
         context.isDirect = source.isDirect
         context.hasOtherUpstream = source.isDirect && hasOtherUpstream(for: job, than: source.lane, queue, now)
         context.hasKnownProvider = queue.jobs[job].provider != .other
-        context.isAuthoritative = monitor.authoritative.has(upstream: source.lane)
+        context.isAuthoritative = monitor.authoritativeUpstreams.has(upstream: source.lane)
         context.deliversOtherMail = monitor.deliversOtherMail(
             source.lane, to: queue.jobs[job].provider, at: now.instant)
         context.softBounce = configuration.softBounce
@@ -158,9 +165,9 @@ extension Router {
     }
 
     /// Failover aims at `routing.targetDelay`, and may use all of it.
-    var timeToLeave: Duration { settings.targetDelay + settings.targetDelay }
+    var overdueThreshold: Duration { settings.targetDelay + settings.targetDelay }
 
     func isThrottled(_ sender: UInt64, at lane: Int, _ now: Instant) -> Bool {
-        limits.hasPaces && monitor.refusedSenders.contains(sender, at: .upstream(lane), now)
+        limits.hasThrottles && monitor.refusedSenders.contains(sender, at: .upstream(lane), now)
     }
 }

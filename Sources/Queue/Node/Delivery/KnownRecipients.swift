@@ -25,7 +25,7 @@ struct KnownRecipients: Sendable {
 
     static let capacity = 1 << 19
     /// How long a delivery is remembered: long enough to span two issues of a monthly newsletter.
-    static let memory = Duration.days(35)
+    static let retention = Duration.days(35)
     private static let slotsPerBucket = 4
     private static let pageSize = 256
 
@@ -34,24 +34,26 @@ struct KnownRecipients: Sendable {
 
     /// Records a delivery. Returns true if the address had been rejected since its last one.
     @discardableResult
-    mutating func accepted(_ address: Address, at time: WallTime) -> Bool {
-        let (page, slot) = insert(Place(address.bytes), at: time)
+    mutating func recordDelivery(_ address: Address, at time: WallTime) -> Bool {
+        let (page, slot) = insert(BucketLocation(address.bytes), at: time)
         let wasRejected = pages[page][slot].state == .rejected
         pages[page][slot].state = wasRejected ? .reaccepted : .accepted
         return wasRejected
     }
 
     /// Records a past delivery, without changing the address's current state.
-    mutating func recall(_ address: [UInt8], at time: WallTime) { _ = insert(Place(address), at: time) }
+    mutating func restoreDelivery(_ address: [UInt8], at time: WallTime) {
+        _ = insert(BucketLocation(address), at: time)
+    }
 
     /// Records a rejection. Returns the previous state, or nil if the address is not known to have worked.
     ///
     /// - Parameter submitted: For an asynchronous bounce, when the bounced message was submitted. Only earlier deliveries count.
-    mutating func rejected(_ address: Address, submitted: WallTime?, at now: WallTime) -> State? {
-        let place = Place(address.bytes)
+    mutating func recordRejection(_ address: Address, submitted: WallTime?, at now: WallTime) -> State? {
+        let place = BucketLocation(address.bytes)
         guard let slot = find(place) else { return nil }
         let entry = pages[place.page][slot]
-        guard Duration.days(1) * (Int(now.day) - Int(entry.lastAccepted)) <= KnownRecipients.memory,
+        guard Duration.days(1) * (Int(now.day) - Int(entry.lastAccepted)) <= KnownRecipients.retention,
             submitted.map({ entry.firstAccepted < $0.second }) ?? true
         else {
             pages[place.page][slot] = Entry()
@@ -61,13 +63,13 @@ struct KnownRecipients: Sendable {
         return entry.state
     }
 
-    private struct Place {
+    private struct BucketLocation {
         let fingerprint: UInt32
         let page: Int
         let slots: Range<Int>
 
         init(_ address: [UInt8]) {
-            let hash = nameKey(address)
+            let hash = caseInsensitiveHash(address)
             let first = Int(hash >> 32) % (capacity / slotsPerBucket) * slotsPerBucket
             fingerprint = UInt32(truncatingIfNeeded: hash) | 1
             page = first / pageSize
@@ -75,12 +77,12 @@ struct KnownRecipients: Sendable {
         }
     }
 
-    private func find(_ place: Place) -> Int? {
+    private func find(_ place: BucketLocation) -> Int? {
         guard !pages[place.page].isEmpty else { return nil }
         return place.slots.first { pages[place.page][$0].fingerprint == place.fingerprint }
     }
 
-    private mutating func insert(_ place: Place, at time: WallTime) -> (page: Int, slot: Int) {
+    private mutating func insert(_ place: BucketLocation, at time: WallTime) -> (page: Int, slot: Int) {
         let page = place.page
         if let slot = find(place) {
             pages[page][slot].firstAccepted = min(pages[page][slot].firstAccepted, time.second)

@@ -7,23 +7,23 @@ internal import Routing
 /// destinations.
 struct Lane: ~Copyable, Sendable {
     /// A ready job's position in the lane's queues.
-    enum Standing: Hashable, Sendable {
+    enum QueuePosition: Hashable, Sendable {
         case none
-        case first(PriorityQueue<JobKey>.Handle)
+        case firstTry(PriorityQueue<JobKey>.Handle)
         case retry(PriorityQueue<JobKey>.Handle)
-        case fresh
+        case awaitingNewConnection
         case reserved
         case paced(ProviderID?, PriorityQueue<JobKey>.Handle)
-        case site(Sites.Place)
+        case site(Sites.JobPosition)
     }
 
     /// Jobs that wait for the same limits.
-    struct Paced: Sendable {
+    struct PacedQueue: Sendable {
         /// Nil for all providers without limits of their own, so that their mail is scheduled as one queue.
         let provider: ProviderID?
         var queue = PriorityQueue<JobKey>()
         /// When the limits are checked again.
-        var until: Instant
+        var nextCheckAt: Instant
     }
 
     /// The share of connections that retries may use while first tries are waiting.
@@ -38,20 +38,20 @@ struct Lane: ~Copyable, Sendable {
     /// reverse-path.
     private(set) var replacesNullSender: Bool
     /// The recipient count of the last transaction that the upstream rejected for having too many.
-    private var refusedCount = Int.max
-    /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches `QueueReview.perTurn`, the
+    private var refusedRecipientCount = Int.max
+    /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches `QueueReview.slotsPerTurn`, the
     /// lane pauses until the next tick, because the rest of the queue may be just as unsendable.
     private var withdrawnSinceTick = 0
     /// When mail was last postponed because a daily limit at this upstream was reached, and that mail's mailbox provider.
-    private(set) var lackedQuota: (provider: ProviderID, at: Instant)?
-    var isPaused: Bool { withdrawnSinceTick >= QueueReview.perTurn }
+    private(set) var lastQuotaExhaustion: (provider: ProviderID, at: Instant)?
+    var isPaused: Bool { withdrawnSinceTick >= QueueReview.slotsPerTurn }
     let isDirect: Bool
     /// With direct delivery, jobs wait here, and not in `first`, `retries`, `fresh` or `paced`.
     var sites = Sites()
-    private var first = PriorityQueue<JobKey>()
+    private var firstTries = PriorityQueue<JobKey>()
     private var retries = PriorityQueue<JobKey>()
     /// Jobs whose reused connection turned out to be dead. They need a new connection.
-    private var fresh = Deque<JobKey>()
+    private var jobsNeedingNewConnection = Deque<JobKey>()
     /// Greylisted and direct jobs, each waiting for the connection that was opened for it.
     private var reserved: [(job: JobKey, connection: ConnectionID)] = []
     /// The greylisted job whose source address the next new connection should use.
@@ -63,18 +63,18 @@ struct Lane: ~Copyable, Sendable {
     /// Whether the upstream was last marked down because it allowed no further connection.
     var isDownForConcurrency = false
     /// The non-empty queues of jobs that wait for limits, at most one per provider. The most recently served is last.
-    private var paced: [Paced] = []
-    private var pacedTurn = 0
+    private var paced: [PacedQueue] = []
+    private var pacedRotationCount = 0
     /// The number of queued jobs per provider, used to divide sending limits among the nodes. There are so few providers that a
     /// linear search beats hashing.
     private(set) var demand: [(provider: ProviderID, count: Int)] = []
     var pool = ConnectionPool()
-    private var busyRetries = 0
+    private var inFlightRetryCount = 0
     /// Delivery statistics: recent counts and totals.
     private(set) var recent = RecentCounts()
     private(set) var totals = ResultTotals()
     /// Counts dequeues, so that retries get at most 7 of 10 even with a single connection.
-    private var turn = 0
+    private var dequeueCount = 0
     private let layout = AddressOnly()
 
     init(_ upstream: Upstream, index: Int) {
@@ -90,46 +90,49 @@ struct Lane: ~Copyable, Sendable {
         upstream = new
         replacesNullSender = !new.nullSender
         recipientLimit = .max
-        refusedCount = .max
+        refusedRecipientCount = .max
     }
 
-    var maximumRecipients: Int { max(1, min(upstream.maximumRecipients, recipientLimit, refusedCount / 2)) }
+    var maximumRecipients: Int { max(1, min(upstream.maximumRecipients, recipientLimit, refusedRecipientCount / 2)) }
     /// The number of jobs that a connection can take now.
-    var readyCount: Int { isDirect ? (isPaced ? 0 : sites.jobCount) : first.count + retries.count + fresh.count }
+    var readyCount: Int {
+        isDirect ? (isPaced ? 0 : sites.jobCount) : firstTries.count + retries.count + jobsNeedingNewConnection.count
+    }
     /// The number of ready jobs plus those that wait for a limit.
     func countWaiting() -> Int {
         if isDirect { return sites.jobCount }
         return paced.isEmpty ? readyCount : paced.reduce(readyCount) { $0 + $1.queue.count }
     }
     func hasReady() -> Bool { (isDirect ? sites.jobCount : readyCount) > 0 }
-    var freshCount: Int { fresh.count }
+    var newConnectionJobCount: Int { jobsNeedingNewConnection.count }
     /// The number of jobs that a previously used connection can take.
-    var reusableCount: Int { first.count + (retriesPausedUntil == nil ? retries.count : 0) }
+    var reusedConnectionJobCount: Int { firstTries.count + (retriesPausedUntil == nil ? retries.count : 0) }
 
     /// Whether an idle connection could take any message at once.
     var isIdle: Bool { !isDirect && !pool.idle.isEmpty }
     /// Whether a probe connection may be opened and, with direct delivery, has a domain to connect to.
     var mayProbe: Bool {
-        pool.connecting == 0 && pool.open < upstream.maximumConnections && (!isDirect || sites.network.hasProbeDomains)
+        pool.connectingCount == 0 && pool.openCount < upstream.maximumConnections
+            && (!isDirect || sites.network.hasProbeDomains)
     }
 
-    func room(allowed: Int) -> ConnectionRoom {
-        ConnectionRoom(allowed: allowed, busy: pool.busy, slow: sites.slowCount)
+    func room(allowed: Int) -> ConnectionCapacity {
+        ConnectionCapacity(allowed: allowed, busy: pool.busyCount, slow: sites.slowCount)
     }
 
     /// Queues a job behind those of the same user and destination.
-    mutating func enqueue(_ job: JobKey, for key: FairKey, priority: Int8, isRetry: Bool) -> Standing {
+    mutating func enqueue(_ job: JobKey, for key: FairKey, priority: Int8, isRetry: Bool) -> QueuePosition {
         isRetry
             ? .retry(retries.append(job, for: key, priority: priority))
-            : .first(first.append(job, for: key, priority: priority))
+            : .firstTry(firstTries.append(job, for: key, priority: priority))
     }
 
-    private mutating func enqueueFresh(_ job: JobKey) -> Standing {
-        fresh.append(job)
-        return .fresh
+    private mutating func enqueueForNewConnection(_ job: JobKey) -> QueuePosition {
+        jobsNeedingNewConnection.append(job)
+        return .awaitingNewConnection
     }
 
-    mutating func reserve(_ connection: ConnectionID, for job: JobKey) -> Standing {
+    mutating func reserve(_ connection: ConnectionID, for job: JobKey) -> QueuePosition {
         reserved.append((job, connection))
         return .reserved
     }
@@ -139,22 +142,23 @@ struct Lane: ~Copyable, Sendable {
     }
 
     /// Queues a job ahead of all others of its priority.
-    mutating func enqueueFirst(_ job: JobKey, priority: Int8, isRetry: Bool) -> Standing {
-        isRetry ? .retry(retries.prepend(job, priority: priority)) : .first(first.prepend(job, priority: priority))
+    mutating func enqueueFirst(_ job: JobKey, priority: Int8, isRetry: Bool) -> QueuePosition {
+        isRetry
+            ? .retry(retries.prepend(job, priority: priority)) : .firstTry(firstTries.prepend(job, priority: priority))
     }
 
     /// The next job for a connection. `allowed` is the current connection limit, of which retries may use `retryShare`.
     mutating func dequeue(isFresh: Bool, allowed: Int) -> JobKey? {
-        if isFresh, let job = fresh.popFirst() { return job }
-        if retries.isEmpty || retriesPausedUntil != nil { return first.popFirst() }
-        if first.isEmpty { return retries.popFirst() }
-        turn = (turn + 1) % 10
-        if first.highest != retries.highest, turn < 9 {
-            return first.highest > retries.highest ? first.popFirst() : retries.popFirst()
+        if isFresh, let job = jobsNeedingNewConnection.popFirst() { return job }
+        if retries.isEmpty || retriesPausedUntil != nil { return firstTries.popFirst() }
+        if firstTries.isEmpty { return retries.popFirst() }
+        dequeueCount = (dequeueCount + 1) % 10
+        if firstTries.highestPriority != retries.highestPriority, dequeueCount < 9 {
+            return firstTries.highestPriority > retries.highestPriority ? firstTries.popFirst() : retries.popFirst()
         }
         let slots = max(1, Int(Double(allowed) * Lane.retryShare))
-        if turn < 7, busyRetries < slots { return retries.popFirst() }
-        return first.popFirst()
+        if dequeueCount < 7, inFlightRetryCount < slots { return retries.popFirst() }
+        return firstTries.popFirst()
     }
 
     mutating func drain() -> [JobKey] {
@@ -162,12 +166,12 @@ struct Lane: ~Copyable, Sendable {
         reserved = []
         paced = []
         if isDirect { return sites.removeAll { _ in true } + waiting }
-        return fresh.drain() + retries.drain() + first.drain() + waiting
+        return jobsNeedingNewConnection.drain() + retries.drain() + firstTries.drain() + waiting
     }
 
     // MARK: Limits
 
-    mutating func count(_ change: Int, of provider: ProviderID) {
+    mutating func adjustDemand(_ change: Int, of provider: ProviderID) {
         if let index = demand.firstIndex(where: { $0.provider == provider }) {
             demand[index].count += change
         } else {
@@ -183,40 +187,42 @@ struct Lane: ~Copyable, Sendable {
         reserved.removeAll { isOfProvider($0.job) }
         paced.removeAll { $0.queue.isEmpty }
         if isDirect { return sites.removeAll(where: isOfProvider) + waiting }
-        let begun = fresh.drain()
-        for job in begun where !isOfProvider(job) { fresh.append(job) }
-        return begun.filter(isOfProvider) + first.removeAll(where: isOfProvider)
+        let begun = jobsNeedingNewConnection.drain()
+        for job in begun where !isOfProvider(job) { jobsNeedingNewConnection.append(job) }
+        return begun.filter(isOfProvider) + firstTries.removeAll(where: isOfProvider)
             + retries.removeAll(where: isOfProvider) + waiting
     }
 
     /// Queues a job behind the others that wait for the same limits.
     mutating func pace(
         _ job: JobKey, of provider: ProviderID?, for key: FairKey, priority: Int8, until: Instant
-    ) -> Standing {
+    ) -> QueuePosition {
         let index = pacedIndex(of: provider, until: until)
         return .paced(provider, paced[index].queue.append(job, for: key, priority: priority))
     }
 
     /// Returns a job that the limits refused to the head of its queue.
-    mutating func paceFirst(_ job: JobKey, of provider: ProviderID?, priority: Int8, until: Instant) -> Standing {
+    mutating func paceAtHead(_ job: JobKey, of provider: ProviderID?, priority: Int8, until: Instant) -> QueuePosition {
         let index = pacedIndex(of: provider, until: until)
-        paced[index].until = until
+        paced[index].nextCheckAt = until
         return .paced(provider, paced[index].queue.prepend(job, priority: priority))
     }
 
     private mutating func pacedIndex(of provider: ProviderID?, until: Instant) -> Int {
         if let known = paced.firstIndex(where: { $0.provider == provider }) { return known }
-        paced.insert(Paced(provider: provider, until: until), at: 0)
+        paced.insert(PacedQueue(provider: provider, nextCheckAt: until), at: 0)
         return 0
     }
 
-    func pacedUntil(_ provider: ProviderID?) -> Instant? { paced.first { $0.provider == provider }?.until }
+    func pacedUntil(_ provider: ProviderID?) -> Instant? { paced.first { $0.provider == provider }?.nextCheckAt }
 
     /// Removes the next job that is due for another check of its limits. The queues share the upstream's own limits, so they are
     /// served round-robin; nine times out of ten, a queue with a higher priority goes first.
     mutating func popPaced(at now: Instant) -> (job: JobKey, queue: ProviderID?)? {
-        let due = paced.indices.filter { paced[$0].until <= now }
-        let chosen = pacedTurn == 9 ? due.first : due.max { paced[$0].queue.highest < paced[$1].queue.highest }
+        let due = paced.indices.filter { paced[$0].nextCheckAt <= now }
+        let chosen =
+            pacedRotationCount == 9
+            ? due.first : due.max { paced[$0].queue.highestPriority < paced[$1].queue.highestPriority }
         guard let index = chosen, let job = paced[index].queue.popFirst() else { return nil }
         let provider = paced[index].provider
         if paced[index].queue.isEmpty { paced.remove(at: index) }
@@ -225,26 +231,26 @@ struct Lane: ~Copyable, Sendable {
 
     /// Moves a queue to the end of the round-robin order, after one of its jobs has passed the limits.
     mutating func rotatePacedQueue(_ provider: ProviderID?) {
-        pacedTurn = (pacedTurn + 1) % 10
+        pacedRotationCount = (pacedRotationCount + 1) % 10
         if let index = paced.firstIndex(where: { $0.provider == provider }) { paced.append(paced.remove(at: index)) }
     }
 
     /// Makes all jobs that wait for limits due for another check, because the limits may have changed.
     mutating func recheckLimits(at now: Instant) {
-        for index in paced.indices { paced[index].until = now }
+        for index in paced.indices { paced[index].nextCheckAt = now }
         if isDirect { sites.turns.recheckLimits(at: now) }
     }
 
     /// The earliest time at which a limit is checked again.
     func nextLimitCheck() -> Instant? {
         if isDirect { return sites.turns.nextLimitCheck }
-        return paced.isEmpty ? nil : paced.lazy.map(\.until).min()
+        return paced.isEmpty ? nil : paced.lazy.map(\.nextCheckAt).min()
     }
 
     /// Whether any job waits for a limit.
     var isPaced: Bool { nextLimitCheck() != nil }
 
-    func waitsForLimit(_ standing: Standing) -> Bool {
+    func waitsForLimit(_ standing: QueuePosition) -> Bool {
         switch standing {
         case .paced: true
         case .site(let place): sites.turns.need(of: place.site)?.isLimit == true
@@ -252,13 +258,13 @@ struct Lane: ~Copyable, Sendable {
         }
     }
 
-    mutating func remove(_ job: JobKey, at standing: Standing) {
+    mutating func remove(_ job: JobKey, at standing: QueuePosition) {
         switch standing {
         case .none: break
-        case .first(let handle): first.remove(handle)
+        case .firstTry(let handle): firstTries.remove(handle)
         case .retry(let handle): retries.remove(handle)
         // These two searches are linear, but the lists never have more entries than there are connections.
-        case .fresh: fresh.removeAll { $0 == job }
+        case .awaitingNewConnection: jobsNeedingNewConnection.removeAll { $0 == job }
         case .reserved: reserved.removeAll { $0.job == job }
         case .paced(let provider, let handle):
             guard let index = paced.firstIndex(where: { $0.provider == provider }) else { break }
@@ -273,7 +279,7 @@ struct Lane: ~Copyable, Sendable {
     /// Counts a job that was routed here. It must then enter a queue.
     mutating func admit(_ key: JobKey, _ job: inout Job) {
         job.move(to: .ready(upstream: index))
-        count(1, of: job.provider)
+        adjustDemand(1, of: job.provider)
         if job.greylisting != nil { lastGreylisted = key }
     }
 
@@ -281,7 +287,7 @@ struct Lane: ~Copyable, Sendable {
         assert(!isDirect)
         let standing =
             if job.needsFreshConnection {
-                enqueueFresh(key)
+                enqueueForNewConnection(key)
             } else if atHead {
                 enqueueFirst(key, priority: job.priority, isRetry: job.isRetry)
             } else {
@@ -316,21 +322,21 @@ struct Lane: ~Copyable, Sendable {
     }
 
     mutating func resetRetryPauses() { retryPauses = 0 }
-    mutating func countRetryInFlight() { busyRetries += 1 }
+    mutating func countRetryInFlight() { inFlightRetryCount += 1 }
 
     mutating func countRetryEnded() {
-        assert(busyRetries > 0)
-        busyRetries -= 1
+        assert(inFlightRetryCount > 0)
+        inFlightRetryCount -= 1
     }
 
     // MARK: What the upstream has shown
 
     mutating func record(recipientLimit: Int?) { self.recipientLimit = recipientLimit ?? .max }
-    mutating func recordTooManyRecipients(_ count: Int) { refusedCount = count }
-    mutating func recordLackOfQuota(for provider: ProviderID, at now: Instant) { lackedQuota = (provider, now) }
+    mutating func recordTooManyRecipients(_ count: Int) { refusedRecipientCount = count }
+    mutating func recordLackOfQuota(for provider: ProviderID, at now: Instant) { lastQuotaExhaustion = (provider, now) }
     mutating func countLateFailure(at now: Instant) { recent.add(.failedLate, at: now) }
 
-    mutating func count(_ status: LogEvent.Result.Status, as kind: RecentCounts.Kind, at now: Instant) {
+    mutating func adjustDemand(_ status: LogEvent.Result.Status, as kind: RecentCounts.Kind, at now: Instant) {
         recent.add(kind, at: now)
         totals.add(status)
     }

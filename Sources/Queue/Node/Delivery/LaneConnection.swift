@@ -16,19 +16,19 @@ struct LaneConnection: Sendable {
         let queued: Instant
         var isDotSent = false
         /// The transaction waits behind one whose final dot is unsent, so the upstream has seen none of it.
-        var isAhead = false
+        var isAwaitingStart = false
         /// Set when the transaction has stalled (`NodeStalls.swift`): a synthetic reply to record in place of the missing one.
-        @Rare var stall: Reply? = nil
+        @BoxedOptional var stallReply: Reply? = nil
 
         /// Marks the transaction as started. If it had to wait, its duration is measured from now.
         mutating func begin(at now: Instant) {
-            if isAhead { began = now }
-            isAhead = false
+            if isAwaitingStart { began = now }
+            isAwaitingStart = false
         }
     }
 
     /// The facts about a connection that are needed to process its results, even after it has closed.
-    struct Source: Sendable {
+    struct ResultOrigin: Sendable {
         let lane: Int
         /// Whether the connection is a direct one to a recipient domain's host.
         let isDirect: Bool
@@ -36,16 +36,16 @@ struct LaneConnection: Sendable {
         /// An index into the upstream's `sourceAddresses`; nil if the system chose the address.
         var localAddress: Int?
         /// Whether the upstream supports DSN, and so sends success reports itself (RFC 3461 §5.2.1).
-        var isReportedOn = false
+        var upstreamSupportsDSN = false
 
         var host: String { String(remote[..<(remote.lastIndex(of: "[") ?? remote.endIndex)]) }
     }
 
     let lane: Int
-    @Rare var direct: DirectSession? = nil
+    @BoxedOptional var direct: DirectSession? = nil
     /// For a direct connection that only tests the network, its domain.
-    @Rare var probed: String? = nil
-    var source: Source
+    @BoxedOptional var probedDomain: String? = nil
+    var source: ResultOrigin
     /// The greylisted job whose source address was requested for this connection.
     var openedFor: JobKey?
     var isReady = false
@@ -59,14 +59,14 @@ struct LaneConnection: Sendable {
     var current: Assignment?
     /// The transaction that is pipelined behind the final dot of `current`.
     var next: Assignment?
-    var used = 0
+    var transactionCount = 0
     var idleSince: Instant
     /// When the last transaction ended, or the current one last made progress.
     var lastProgress: Instant
 
     init(lane: Int, isDirect: Bool, at now: Instant) {
         self.lane = lane
-        source = Source(lane: lane, isDirect: isDirect)
+        source = ResultOrigin(lane: lane, isDirect: isDirect)
         idleSince = now
         lastProgress = now
     }
@@ -79,15 +79,15 @@ extension LaneConnection {
         current?.id == transaction ? current.take() : nil
     }
     mutating func takeNext(_ transaction: UInt64) -> Assignment? { next?.id == transaction ? next.take() : nil }
-    mutating func recordStall(_ reply: Reply) { current?.stall = reply }
-    mutating func endProbe() { probed = nil }
+    mutating func recordStall(_ reply: Reply) { current?.stallReply = reply }
+    mutating func endProbe() { probedDomain = nil }
 
     /// Whether another transaction may be pipelined behind the current one.
-    var mayPipeline: Bool { next == nil && capabilities.pipelining && used < messageLimit }
+    var mayPipeline: Bool { next == nil && capabilities.pipelining && transactionCount < messageLimit }
 
     /// The rejection to report if the upstream lacks a capability that this message needs; nil if it can carry the
     /// message.
-    func lack(for message: borrowing Message, to recipients: [UInt32], mayDowngrade: Bool) -> Reply? {
+    func missingCapabilityReply(for message: borrowing Message, to recipients: [UInt32], mayDowngrade: Bool) -> Reply? {
         if !capabilities.smtputf8, message.needsSMTPUTF8(for: recipients),
             !mayDowngrade || !message.hasASCIIEnvelope(for: recipients)
         {
@@ -106,7 +106,7 @@ extension LaneConnection {
         if message.isEightBit, !capabilities.eightBitMIME {
             return Reply(550, 5, 6, 3, "The next server does not support 8-bit mail (8BITMIME)")
         }
-        if let sizeLimit, message.contentCount > sizeLimit {
+        if let sizeLimit, message.contentByteCount > sizeLimit {
             return Reply(552, 5, 3, 4, "The message is larger than the next server accepts (\(sizeLimit) bytes)")
         }
         return nil
@@ -116,7 +116,7 @@ extension LaneConnection {
 extension Message {
     /// Whether upstreams that could not carry this job may be able to once the message is converted to ASCII.
     func gainsByDowngrade(_ job: Job) -> Bool {
-        job.lacking != 0 && needsSMTPUTF8(for: job.recipients) && hasASCIIEnvelope(for: job.recipients)
+        job.incapableUpstreams != 0 && needsSMTPUTF8(for: job.recipients) && hasASCIIEnvelope(for: job.recipients)
     }
 
     /// Whether the sender and these recipients can be written in ASCII. Domains can be converted, but local parts cannot.

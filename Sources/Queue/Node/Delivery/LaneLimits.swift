@@ -8,7 +8,7 @@ extension Lane {
     /// Reserves capacity for the job's next transaction. Returns false if the job now waits for it.
     mutating func reserveOrPace(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now) -> Bool
     {
-        if let until = waitForLimits(key, &queue, &router, now) {
+        if let until = limitWaitDeadline(key, &queue, &router, now) {
             pace(key, &queue, &router, until: until)
             return false
         }
@@ -31,9 +31,9 @@ extension Lane {
                 at: enqueue(
                     key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
                     isRetry: queue.jobs[key].isRetry))
-        case .wait(let until) where pacedQueue(key, &queue, &router) == source:
+        case .wait(let until) where pacedQueueProvider(key, &queue, &router) == source:
             queue.jobs[key].wait(
-                at: paceFirst(key, of: source, priority: queue.jobs[key].priority, until: until))
+                at: paceAtHead(key, of: source, priority: queue.jobs[key].priority, until: until))
         case .wait(let until):
             // The job's provider has gained or lost a limit, so the job changes queues. A whole backlog may do the same, so
             // count each move against the lane's work limit per tick.
@@ -43,16 +43,19 @@ extension Lane {
     }
 
     /// If other jobs already wait for the limits that apply to this job, the end of their wait; otherwise nil.
-    private mutating func waitForLimits(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now)
+    private mutating func limitWaitDeadline(
+        _ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
+    )
         -> Instant?
     {
-        guard isPaced, let until = pacedUntil(pacedQueue(key, &queue, &router)),
+        guard isPaced, let until = pacedUntil(pacedQueueProvider(key, &queue, &router)),
             until > now.instant, isThrottled(key, &queue, &router, now)
         else { return nil }
         return until
     }
 
-    mutating func pacedQueue(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router) -> ProviderID? {
+    mutating func pacedQueueProvider(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router) -> ProviderID?
+    {
         let provider = queue.jobs[key].provider
         return router.limits.hasOwnLimits(upstream: index, provider: provider) ? provider : nil
     }
@@ -61,7 +64,7 @@ extension Lane {
         -> Limits.Reservation
     {
         let taken = router.limits.reserve(
-            upstream: index, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, queue),
+            upstream: index, provider: queue.jobs[key].provider, recipients: nextRecipientCount(of: key, queue),
             isPaced: isThrottled(key, &queue, &router, now), at: now.instant)
         if taken == .granted { queue.jobs[key].holdReservation() }
         return taken
@@ -72,18 +75,18 @@ extension Lane {
     private mutating func isThrottled(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now)
         -> Bool
     {
-        guard router.limits.hasPaces else { return true }
+        guard router.limits.hasThrottles else { return true }
         return router.monitor.refusedSenders.contains(
             queue[queue.jobs[key].message].senderKey, at: .upstream(index), now.instant)
     }
 
     private mutating func pace(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, until: Instant) {
-        let provider = pacedQueue(key, &queue, &router)
+        let provider = pacedQueueProvider(key, &queue, &router)
         queue.jobs[key].wait(
             at: pace(key, of: provider, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority, until: until))
     }
 
-    func nextRecipients(of key: JobKey, _ queue: borrowing MessageQueue) -> Int {
+    func nextRecipientCount(of key: JobKey, _ queue: borrowing MessageQueue) -> Int {
         min(queue.jobs[key].recipients.count, maximumRecipients)
     }
 
@@ -95,8 +98,8 @@ extension Lane {
     }
 
     /// Updates the counts for a job that has left the queues, and returns its reservation.
-    mutating func dismiss(_ job: inout Job, _ limits: inout Limits, at now: Instant) {
-        count(-1, of: job.provider)
+    mutating func releaseJob(_ job: inout Job, _ limits: inout Limits, at now: Instant) {
+        adjustDemand(-1, of: job.provider)
         returnReservation(of: &job, to: &limits, at: now)
         job.leaveLane()
     }
@@ -106,7 +109,7 @@ extension Lane {
         guard isPaced else { return false }
         let rate = upstream.rates.map(\.perSecond).min() ?? .infinity
         let ofProvider = demand.first { $0.provider == provider }?.count ?? 0
-        return max(Double(countWaiting()) / rate, Double(ofProvider) / router.pace(index, provider))
+        return max(Double(countWaiting()) / rate, Double(ofProvider) / router.lowestRatePerSecond(index, provider))
             > 60
     }
 }

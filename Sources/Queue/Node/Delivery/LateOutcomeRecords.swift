@@ -5,7 +5,7 @@ internal import Routing
 internal import SMTP
 
 /// A transaction that was in flight when this node lost its journal (`protocol.md`, 'Delivering').
-struct Orphan: Sendable {
+struct OrphanedTransaction: Sendable {
     let journal: JournalID
     let epoch: UInt64
     let message: MessageID
@@ -14,7 +14,7 @@ struct Orphan: Sendable {
 
     /// The transaction's final results.
     func outcome(
-        of results: [SMTP.RecipientResult], at upstream: String, _ source: LaneConnection.Source,
+        of results: [SMTP.RecipientResult], at upstream: String, _ source: LaneConnection.ResultOrigin,
         _ classifier: ReplyClassifier, softBounce: Bool, _ now: Now
     ) -> OutcomeRecord {
         var record = OutcomeRecord(
@@ -23,7 +23,8 @@ struct Orphan: Sendable {
         for (recipient, result) in zip(recipients, results) {
             switch result.outcome {
             case .delivered(let reply):
-                record.results.append(.finalResult(.delivered, recipient, reply, isReportedOn: source.isReportedOn))
+                record.results.append(
+                    .finalResult(.delivered, recipient, reply, isReportedOn: source.upstreamSupportsDSN))
             case .failed(let reply) where !isAboutAccess(reply, at: result.stage, classifier) && !softBounce:
                 record.results.append(.finalResult(.failed, recipient, reply))
             default: break
@@ -36,7 +37,7 @@ struct Orphan: Sendable {
     /// retried.
     private func isAboutAccess(_ reply: Reply, at stage: Stage, _ classifier: ReplyClassifier) -> Bool {
         reply.concernsUpstream(at: stage) || reply.deniesClientHost
-            || classifier.classify(reply, at: stage, provider: nil).against.deniesAccess
+            || classifier.classify(reply, at: stage, provider: nil).attribution.deniesAccess
     }
 }
 
@@ -50,7 +51,7 @@ extension Settlement {
         for (recipient, verdict) in verdicts {
             switch verdict {
             case .delivered(let reply):
-                record.results.append(.finalResult(.delivered, recipient, reply, isReportedOn: isReportedOn))
+                record.results.append(.finalResult(.delivered, recipient, reply, isReportedOn: upstreamSupportsDSN))
             case .failed(let reply): record.results.append(.finalResult(.failed, recipient, reply))
             default: break
             }
@@ -84,7 +85,7 @@ extension Journal.RecipientResult {
         var result = Journal.RecipientResult(
             recipient: recipient, status: status, code: UInt16(clamping: reply.code),
             enhanced: reply.enhanced?.description ?? "", reply: Array(reply.text.prefix(Settlement.replyLimit)))
-        result.isReportedOn = isReportedOn
+        result.isDSNDelegated = isReportedOn
         return result
     }
 }

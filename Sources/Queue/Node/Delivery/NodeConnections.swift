@@ -15,16 +15,16 @@ extension Node {
         let hasRecovered = outbound.recordSession(id, tls: tls, facts, &queue, &router, now)
         if let job = outbound.lanes[lane].takeReserved(id) {
             // If the job is routed again, no other may start on this connection meanwhile.
-            outbound.lanes[lane].sites.beginPumping()
+            outbound.lanes[lane].sites.beginDispatching()
             assignJob(to: id, reserved: job)
-            outbound.lanes[lane].sites.endPumping()
-        } else if connection.probed != nil {
+            outbound.lanes[lane].sites.endDispatching()
+        } else if connection.probedDomain != nil {
             outbound.close(id, &queue, &router, &turn)
         } else {
             outbound.lanes[lane].pool.addIdle(id)
         }
         if hasRecovered { upstreamRecovered(lane) }
-        pump(lane)
+        dispatchJobs(lane)
     }
 
     /// Logs that an upstream has recovered, and resumes the mail that was stalled on it.
@@ -39,10 +39,11 @@ extension Node {
         let lane = connection.lane
         outbound.remove(id, &queue, &router, now)
         switch outbound.judgeFailure(failure, of: connection, &queue, &router, now) {
-        case .concurrencyLimit: pump(lane)
+        case .concurrencyLimit: dispatchJobs(lane)
         case .connectionLimit: break
         case .outage(let isAccess, let isConcurrency):
-            takeDown(lane, failure.description, stage: failure.stage, isAccess: isAccess, isConcurrency: isConcurrency)
+            markUpstreamDown(
+                lane, failure.description, stage: failure.stage, isAccess: isAccess, isConcurrency: isConcurrency)
         }
     }
 
@@ -54,7 +55,8 @@ extension Node {
         guard router.monitor.health[lane].condition == .up, !outbound.hasRecentContact(lane, router, now) else {
             return
         }
-        takeDown(lane, "\(connection.source.remote): packets are not acknowledged", stage: .connect, isAccess: false)
+        markUpstreamDown(
+            lane, "\(connection.source.remote): packets are not acknowledged", stage: .connect, isAccess: false)
     }
 
     /// Marks an upstream as down and routes its queued jobs again.
@@ -62,7 +64,9 @@ extension Node {
     /// - Parameters:
     ///   - isAccess: Whether the upstream denied access, for example by rejecting the login.
     ///   - isConcurrency: Whether it replied that it has too many connections.
-    mutating func takeDown(_ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool = false) {
+    mutating func markUpstreamDown(
+        _ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool = false
+    ) {
         outbound.markDown(
             lane, reason, stage: stage, isAccess: isAccess, isConcurrency: isConcurrency, &queue, &router, &random,
             &turn)
@@ -82,12 +86,12 @@ extension Node {
         for assignment in connection.assignments {
             endUnsentTransaction(assignment, connection.source, "the upstream closed the idle connection")
         }
-        pump(lane)
+        dispatchJobs(lane)
     }
 
     /// Ends a transaction that the upstream never saw, so that another connection takes its job.
     mutating func endUnsentTransaction(
-        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, _ reason: String
+        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.ResultOrigin, _ reason: String
     ) {
         let result = SMTP.RecipientResult(.notSent(.connectionLost(reason), nil), at: .mail)
         settle(assignment, source, results: Array(repeating: result, count: assignment.recipients.count), isStale: true)
@@ -95,7 +99,7 @@ extension Node {
 
     mutating func dotSent(_ id: ConnectionID) {
         guard let lane = outbound.recordDot(on: id, now) else { return }
-        pump(lane)
+        dispatchJobs(lane)
     }
 
 }

@@ -13,7 +13,7 @@ extension Node {
     private static let maximumMovedToRetries = 1000
 
     /// Assigns ready jobs to connections: first to idle ones, then by opening new ones, then by pipelining.
-    mutating func pump(_ lane: Int) {
+    mutating func dispatchJobs(_ lane: Int) {
         guard state == .serving else { return }
         // Check even if the lane is paused: it clears an expired hold, which would otherwise remain the node's next
         // deadline.
@@ -23,8 +23,8 @@ extension Node {
         let share = router.limits.connections(upstream: lane, at: now.instant)
         // Close connections beyond this node's share of the cluster's limit, but let a new connection send one message first. With
         // a slow greeting, the share could otherwise move to another node before any connection is ready, so no node delivers.
-        while outbound.lanes[lane].pool.open > share, let spare = outbound.lanes[lane].pool.idle.first {
-            if outbound.connection(spare)?.used == 0 {
+        while outbound.lanes[lane].pool.openCount > share, let spare = outbound.lanes[lane].pool.idle.first {
+            if outbound.connection(spare)?.transactionCount == 0 {
                 outbound.lanes[lane].pool.removeIdle(spare)
                 assignJob(to: spare)
             }
@@ -33,21 +33,22 @@ extension Node {
             }
         }
         if outbound.lanes[lane].isDirect {
-            let mayOpen = health.mayOpen || outbound.lanes[lane].pool.open == 0
-            return pumpDirect(lane, allowed: mayOpen ? share : 0)
+            let mayOpen = health.mayOpen || outbound.lanes[lane].pool.openCount == 0
+            return dispatchDirectJobs(lane, allowed: mayOpen ? share : 0)
         }
-        while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane), !outbound.lanes[lane].isPaused,
+        while outbound.lanes[lane].reusedConnectionJobCount > 0 || outbound.hasUnusedIdle(lane),
+            !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].pool.takeIdle()
         {
             assignJob(to: connection)
         }
         let allowed = min(health.connections, share)
-        if share > 0, health.mayOpen || outbound.lanes[lane].pool.open == 0 {
+        if share > 0, health.mayOpen || outbound.lanes[lane].pool.openCount == 0 {
             outbound.openForReadyJobs(lane, allowed: allowed, &queue, &router, &turn)
         }
         // Do not pipeline above this node's share of connections: surplus connections can be closed only between transactions.
-        guard (allowed...share).contains(outbound.lanes[lane].pool.open) else { return }
-        while outbound.lanes[lane].reusableCount > 0, !outbound.lanes[lane].isPaused,
+        guard (allowed...share).contains(outbound.lanes[lane].pool.openCount) else { return }
+        while outbound.lanes[lane].reusedConnectionJobCount > 0, !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].pool.takePipelinable()
         {
             assignJob(to: connection)
@@ -60,7 +61,7 @@ extension Node {
     mutating func assignJob(to id: ConnectionID, reserved: JobKey? = nil) {
         guard outbound.connections.contains(id.key) else { return }
         let lane = outbound.connections[id.key].lane
-        let isFresh = outbound.connections[id.key].used == 0
+        let isFresh = outbound.connections[id.key].transactionCount == 0
         let allowed = router.monitor.health[lane].allowedConnections
         var movedToRetries = 0
         var first = reserved
@@ -80,14 +81,14 @@ extension Node {
                 outbound.lanes[lane].countWithdrawn()
                 continue
             }
-            if let lack = outbound.connections[id.key].lack(
+            if let lack = outbound.connections[id.key].missingCapabilityReply(
                 for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients,
                 mayDowngrade: queue.jobs[key].mayDowngrade)
             {
                 let isFinal = outbound.isMissingCapabilityFinal(for: key, at: lane, queue, router)
                 queue.jobs[key].recordMissingCapability(lack, at: isFinal ? .max : .only(lane))
                 outbound.leaveLane(key, lane, &queue, &router, now)
-                place(key)
+                routeJob(key)
                 continue
             }
             guard outbound.reserveCapacity(key, lane, &queue, &router, &waits, now) else { continue }
@@ -97,12 +98,12 @@ extension Node {
                 if startOnIdleConnection(key, from: source, insteadOf: id) { continue }
                 return outbound.reconnect(id, for: key, &queue, &router, &turn)
             }
-            outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
+            outbound.lanes[lane].adjustDemand(-1, of: queue.jobs[key].provider)
             queue.jobs[key].releaseReservation()
             let sender = outbound.lanes[lane].replacesNullSender ? configuration.senderOfReports : nil
-            return outbound.transact(key, on: id, reportSender: sender, &queue, &journals, &router, &turn)
+            return outbound.beginTransaction(key, on: id, reportSender: sender, &queue, &journals, &router, &turn)
         }
-        outbound.putBack(id)
+        outbound.returnToPool(id)
     }
 
     /// Ends a job if, while it was queued, a rule has come to apply, its destination was backed off, or its window has closed.
@@ -110,12 +111,12 @@ extension Node {
         if withdrawIfRuleApplies(key, lane) { return true }
         guard !waits.destinations.isEmpty || router.hasWindows else { return false }
         let provider = queue.jobs[key].provider
-        let reserved = queue.jobs[key].hasReservation ? outbound.lanes[lane].nextRecipients(of: key, queue) : nil
+        let reserved = queue.jobs[key].hasReservation ? outbound.lanes[lane].nextRecipientCount(of: key, queue) : nil
         guard
             !waits.destinations.isEmpty && waits.parkBackedOffRecipients(of: key, &queue, router, &egress, now)
                 || router.hasWindows && waits.withdrawIfWindowClosed(key, &queue, router, now)
         else { return false }
-        outbound.lanes[lane].count(-1, of: provider)
+        outbound.lanes[lane].adjustDemand(-1, of: provider)
         if let reserved {
             router.limits.giveBack(upstream: lane, provider: provider, recipients: reserved, at: now.instant)
         }
@@ -124,7 +125,8 @@ extension Node {
 
     /// Bounces a job that no upstream of its route can carry without altering the message.
     mutating func bounceForMissingCapability(_ key: JobKey) {
-        let reply = queue.jobs[key].lack ?? Reply(550, 5, 6, 3, "No next server can accept this message")
+        let reply =
+            queue.jobs[key].missingCapabilityReply ?? Reply(550, 5, 6, 3, "No next server can accept this message")
         let verdict: Verdict = configuration.softBounce ? .deferred(reply) : .failed(reply)
         end(key, with: queue.jobs[key].recipients.map { ($0, verdict) })
     }
@@ -135,23 +137,23 @@ extension Node {
         guard outbound.connections.contains(id.key) else { return }
         let source = outbound.connections[id.key].source
         let lane = source.lane
-        if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.touch(site) }
+        if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.markChanged(site) }
         if let next = outbound.connections[id.key].takeNext(result.id) {
             // The pipelined transaction was aborted before any of it was sent. The current one continues.
             return settle(next, source, results: result.recipients, isStale: result.staleConnection)
         }
         guard let current = outbound.connections[id.key].takeCurrent(result.id) else { return }
-        let wasPipelined = outbound.connections[id.key].next?.isAhead == false
+        let wasPipelined = outbound.connections[id.key].next?.isAwaitingStart == false
         let stranded = outbound.advanceConnection(
             from: current, on: id, isUsable: result.connectionUsable, mayIdle: state == .serving, &queue, &router, &turn
         )
         settle(current, source, results: result.recipients, isStale: result.staleConnection)
         if var next = stranded {
             // If a concurrency limit closed the connection, do not count that as a failure of the pipelined message.
-            if router.monitor.health[lane].isConcurrencyLimited { next.isAhead = true }
+            if router.monitor.health[lane].isConcurrencyLimited { next.isAwaitingStart = true }
             endUnsentTransaction(next, source, "the connection ended before this transaction started")
         }
-        pump(lane)
+        dispatchJobs(lane)
         if wasPipelined, state == .serving, outbound.mayAssignAhead(to: id, queue, &router, now) { assignJob(to: id) }
     }
 

@@ -37,7 +37,7 @@ extension Node {
             let reply = one.failure.reply
             if decision == .failOver {
                 settlement.verdicts.append((one.recipient, .notSent(reply, "")))
-                settlement.continuing.append(one.recipient)
+                settlement.continuingRecipients.append(one.recipient)
             } else if decision == .bounce, one.isPermanent {
                 let verdict = bounceOrHold(one, of: job, isChecked: isChecked)
                 settlement.verdicts.append((one.recipient, verdict))
@@ -79,11 +79,11 @@ extension Node {
         }
         if router.monitor.results[lane].lastHold.map({ now.instant - $0 > .hours(1) }) ?? true {
             let name = outbound.lanes[lane].upstream.name
-            turn.log(.bounceStorm(name, results: router.monitor.results[lane].words))
+            turn.log(.bounceStorm(name, results: router.monitor.results[lane].rejectionSummary))
         }
         let addresses = router.monitor.recordHold(by: lane, at: now.instant)
         withdrawSuppressions(of: addresses)
-        return .withheld(reply)
+        return .heldAfterRejection(reply)
     }
 
     /// Bounces and suppresses an unknown address, unless an outage of its provider explains the reply.

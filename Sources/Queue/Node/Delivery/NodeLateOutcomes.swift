@@ -14,7 +14,7 @@ extension Node {
     /// Ends the jobs of a lost journal. Transactions that have not sent the final dot are aborted. The results of the
     /// others are sent to the journal's replicas as late outcomes.
     mutating func orphanTransactions(of id: JournalID, _ epoch: UInt64) {
-        for (ticket, settlement) in outbound.settling where queue[settlement.message].journal == id {
+        for (ticket, settlement) in outbound.suspendedSettlements where queue[settlement.message].journal == id {
             outbound.resumeSettlement(ticket)
             sendLateOutcomes(settlement)
         }
@@ -22,12 +22,14 @@ extension Node {
             if let pending = queue[key].endCommand() {
                 turn.emit(.commandAnswer(pending.ticket, .tryAgain))
             }
-            if queue[key].jobs > 0 { outbound.endJobs(of: key, epoch, &queue, &router, &waits, &turn) }
+            if queue[key].jobCount > 0 { outbound.endJobs(of: key, epoch, &queue, &router, &waits, &turn) }
         }
     }
 
     /// Reports the final results of a transaction whose journal was lost.
-    mutating func orphanEnded(_ orphan: Orphan, _ results: [SMTP.RecipientResult], _ source: LaneConnection.Source) {
+    mutating func orphanEnded(
+        _ orphan: OrphanedTransaction, _ results: [SMTP.RecipientResult], _ source: LaneConnection.ResultOrigin
+    ) {
         let record = orphan.outcome(
             of: results, at: outbound.lanes[source.lane].upstream.name, source, router.classifier,
             softBounce: configuration.softBounce, now)
@@ -56,7 +58,7 @@ extension Node {
             let outcome = LateOutcome(
                 journal: id, epoch: epoch, message: record.message, recipient: result.recipient,
                 outcome: Array(frame[FrameHeader.size...]))
-            run(.tellLateOutcome(outcome))
+            run(.broadcastLateOutcome(outcome))
             // This node may have regained the journal, and it does not receive its own messages.
             lateOutcomeReceived(outcome)
         }
@@ -102,7 +104,7 @@ extension Node {
             var settlement = Settlement(
                 message: key, job: nil, attempt: record.attempt, upstream: record.upstream, remote: record.remote,
                 verdicts: [(UInt32(recipient), verdict)])
-            settlement.isReportedOn = record.results.contains { $0.isReportedOn }
+            settlement.upstreamSupportsDSN = record.results.contains { $0.isDSNDelegated }
             finish(&settlement)
             guard queue.contains(key) else { return }
         }

@@ -10,7 +10,7 @@ extension Node {
     mutating func end(_ key: JobKey, with verdicts: [(recipient: UInt32, verdict: Verdict)]) {
         var settlement = Settlement(message: queue.jobs[key].message, job: key, verdicts: verdicts)
         for (recipient, verdict) in verdicts {
-            if case .stillWaiting = verdict { settlement.continuing.append(recipient) }
+            if case .stillWaiting = verdict { settlement.continuingRecipients.append(recipient) }
         }
         finish(&settlement)
     }
@@ -23,19 +23,19 @@ extension Node {
         for case (let recipient, .unanswered) in settlement.verdicts { unanswered.append(recipient) }
         if !unanswered.isEmpty {
             let key = settlement.message
-            mark(queue[key].id, recipients: unanswered, in: queue[key].journal, .noResult)
+            markPossibleDuplicate(queue[key].id, recipients: unanswered, in: queue[key].journal, .noResult)
         }
         waits.expireIfPastLifetime(&settlement, &queue, router, clock, configuration, now)
-        settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], clock, now)
-        settlement.needsNotice = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
-        if settlement.isLate, !settlement.needsNotice {
+        settlement.isDelayWarningDue = waits.lifetimes.isWarningDue(queue[settlement.message], clock, now)
+        settlement.needsDeliveryReport = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
+        if settlement.isDelayWarningDue, !settlement.needsDeliveryReport {
             // These recipients were woken for a delay warning that they do not want. Do not wake them again.
             let isInterrupted = settlement.verdicts.contains {
                 if case .stillWaiting = $0.verdict { true } else { false }
             }
             if isInterrupted { queue[settlement.message].markWarned() }
         }
-        guard settlement.needsNotice else { return write(settlement, original: []) }
+        guard settlement.needsDeliveryReport else { return write(settlement, original: []) }
         let content = queue.content(of: queue[settlement.message])
         if settlement.verdicts.count <= Settlement.recipientsPerBatch,
             let original = content.cachedPrefix(settlement.quotedLimit(queue[settlement.message]))
@@ -81,15 +81,16 @@ extension Node {
         if settlement.verdicts.contains(where: { $0.verdict.isDeferred }) {
             let tries = settlement.verdicts.map { queue[key].recipients[Int($0.recipient)].tries }.max() ?? 1
             wait = configuration.retryWait(
-                tries: tries, age: now.wall - queue[key].start, route: settlement.job.map { queue.jobs[$0].route },
+                tries: tries, age: now.wall - queue[key].earliestSendTime,
+                route: settlement.job.map { queue.jobs[$0].route },
                 router, &random)
             if egress.faulty != 0, let job = settlement.job {
                 egress.recordDeferred(job, at: settlement.upstream, queue, router)
             }
         }
         var isWhole =
-            settlement.needsNotice && settlement.returnsWhole(queue[settlement.message])
-            && original.count == queue[key].contentCount
+            settlement.needsDeliveryReport && settlement.returnsFullMessage(queue[settlement.message])
+            && original.count == queue[key].contentByteCount
         while !rest.isEmpty {
             let chunk = rest.prefix(Settlement.recipientsPerOutcome)
             rest = rest.dropFirst(chunk.count)
@@ -107,7 +108,7 @@ extension Node {
         var record = OutcomeRecord(
             message: queue[key].id, attempt: settlement.attempt, time: now.wall, upstream: settlement.upstream,
             remote: settlement.remote, results: [])
-        if settlement.needsNotice {
+        if settlement.needsDeliveryReport {
             record.notice = report(on: chunk, settlement, original: original, isWhole: &isWhole)
         }
         record.results = outbound.applyVerdicts(
@@ -118,12 +119,12 @@ extension Node {
         let journal = queue[key].journal
         var noticeKey: MessageKey?
         let end = journals.append(record, to: journal)
-        if settlement.needsNotice, let notice = record.notice, case .inline(let content) = notice.content {
+        if settlement.needsDeliveryReport, let notice = record.notice, case .inline(let content) = notice.content {
             // The report's content is at the very end of the frame.
             let run = ContentPiece(ofLast: content.count, before: end)
             noticeKey = insert(Message(notice, in: journal, runs: [run], at: now), notice)
         }
-        journals.follow(journal, by: .outcome(key, record, settlement.facts, notice: noticeKey, pendingAnswer))
+        journals.followCommit(journal, by: .outcome(key, record, settlement.facts, notice: noticeKey, pendingAnswer))
     }
 
     private mutating func continueOrEndJob(_ settlement: Settlement) {
@@ -136,21 +137,23 @@ extension Node {
         }
         // End jobs from before a reload, as their route may be gone. A job in failover continues, to keep its failure list.
         let isOutdated =
-            queue.jobs[job].generation < waits.review.routesChanged
-            && queue.jobs[job].tried | queue.jobs[job].stalledAt == 0
-        if queue[key].pendingCommand != nil || settlement.continuing.isEmpty || state != .serving || isOutdated {
-            queue[key].undoTry(of: settlement.continuing, until: now.instant)
+            queue.jobs[job].generation < waits.review.routeChangeGeneration
+            && queue.jobs[job].tried | queue.jobs[job].stalledUpstreams == 0
+        if queue[key].pendingCommand != nil || settlement.continuingRecipients.isEmpty || state != .serving
+            || isOutdated
+        {
+            queue[key].undoTry(of: settlement.continuingRecipients, until: now.instant)
             return endJob(job)
         }
-        queue.jobs[job].proceed(with: settlement.continuing, at: now.instant)
-        place(job)
+        queue.jobs[job].proceed(with: settlement.continuingRecipients, at: now.instant)
+        routeJob(job)
     }
 
     mutating func endJob(_ job: JobKey) {
         let key = queue.jobs[job].message
         waits.removeJob(job, &queue, now)
         queue.scheduleAfterJob(key, at: now.instant)
-        if queue[key].jobs == 0 { applyPendingCommand(key) }
+        if queue[key].jobCount == 0 { applyPendingCommand(key) }
     }
 
     // MARK: Committed
@@ -162,7 +165,9 @@ extension Node {
         let mark = Activity.begin("delivery", of: record.message)
         defer { mark.end() }
         queue[key].countCommittedFrame()
-        if journals.isReclaimed(queue[key].journal), record.results.contains(where: { $0.status == .delivered }) {
+        if journals.awaitsFirstDeliveryAfterTakeover(queue[key].journal),
+            record.results.contains(where: { $0.status == .delivered })
+        {
             logFirstDelivery(queue[key].journal)
         }
         let lane = outbound.lanes.index(of: record.upstream)
@@ -198,7 +203,8 @@ extension Node {
 
     /// Removes a message from the index once all its recipients are finished, none is kept, and their outcomes are committed.
     mutating func removeIfFinished(_ key: MessageKey) {
-        guard queue[key].unfinished == 0, queue[key].uncommitted == 0, queue[key].jobs == 0 else { return }
+        guard queue[key].unfinishedRecipientCount == 0, queue[key].uncommittedFrameCount == 0, queue[key].jobCount == 0
+        else { return }
         if !queue[key].isOnlyKept { statistics.recordDone(key, queue, &turn) }
         kept.setOnlyKept(queue[key].keptCount > 0, key, &queue, &journals)
         guard queue[key].keptCount == 0, let message = queue.remove(key) else { return }

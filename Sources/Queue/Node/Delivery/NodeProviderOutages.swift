@@ -11,13 +11,13 @@ internal import SMTP
 /// exist bounce after the record has expired.
 extension Node {
     /// How long an address counts as working after a delivery.
-    package static let deliveryMemory = KnownRecipients.memory
+    package static let knownRecipientRetention = KnownRecipients.retention
     /// The longest suppression during an outage. It is short because even an address with no known delivery may be valid.
     private static let suppressionDuringOutage = Duration.days(1)
 
     /// Restores a delivery from the message history, after a restart.
-    package mutating func recallDelivery(to address: [UInt8], at time: WallTime) {
-        outages.recallDelivery(to: address, at: time)
+    package mutating func restorePastDelivery(to address: [UInt8], at time: WallTime) {
+        outages.restorePastDelivery(to: address, at: time)
     }
 
     /// Handles a permanent reply of the class `bad-recipient`. Returns false if a provider outage explains the reply; the address
@@ -58,7 +58,7 @@ extension Node {
     }
 }
 
-extension RecentRefusals.Place {
+extension RecentRefusals.RefusalSource {
     /// The address's mailbox provider, or its domain if that has no known provider.
     init(_ address: Address, _ provider: ProviderID) {
         self = provider == .other ? .domain(address.destinationKey) : .provider(provider)

@@ -34,7 +34,7 @@ extension Node {
             reportingHost: configuration.hostname, originalID: queue[key].id, arrival: queue[key].accepted,
             recipients: entries, original: isWhole ? .whole(original) : .header(original))
         if entries.contains(where: \.cause.isFailure) { isWhole = false }
-        report.retriedUntil = queue[key].start + waits.lifetimes.lifetime(of: queue[key], route: route)
+        report.retriedUntil = queue[key].earliestSendTime + waits.lifetimes.lifetime(of: queue[key], route: route)
         report.envelopeID = queue[key].options.envelopeID
         report.hold = queue[key].options.hold
         // Keep the reports small, because one settlement can cause 500 of them.
@@ -55,7 +55,7 @@ extension Node {
     private mutating func reserveReport(to sender: Address, on message: MessageID) -> Bool {
         guard let rate = configuration.bounces.rate else { return true }
         let name = String(decoding: sender.localPart, as: UTF8.self)
-        let client = ClientUsage.Client.reported(name + "@" + sender.domainKey)
+        let client = ClientUsage.Client.reportRecipient(name + "@" + sender.domainKey)
         guard clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
         statistics.count(\.bouncesDropped)
         turn.log(

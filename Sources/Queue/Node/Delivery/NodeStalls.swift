@@ -9,10 +9,10 @@ extension Node {
 
     mutating func reviewStalls() {
         guard outbound.stalls.beginReview(at: now.instant) else { return }
-        let (stalled, isAnyCongested) = outbound.surveyLanes(queue, &router, now)
+        let (stalled, isAnyCongested) = outbound.detectStallsAndCongestion(queue, &router, now)
         for (id, _, wait) in stalled { abandon(id, after: wait) }
         if isAnyCongested, outbound.lanes.count > 1, !waits.review.isMovingCongested,
-            outbound.stalls.beginPass(over: queue.jobs.places, at: now.instant)
+            outbound.stalls.beginPass(over: queue.jobs.slotCount, at: now.instant)
         {
             waits.review.beginMovingCongested(queue)
         }
@@ -26,13 +26,13 @@ extension Node {
         guard let connection = outbound.connection(id), let current = connection.current else { return }
         let lane = connection.lane
         outbound.lanes[lane].pool.removePipelinable(id)
-        guard !router.monitor.authoritative.has(upstream: lane) else { return }
+        guard !router.monitor.authoritativeUpstreams.has(upstream: lane) else { return }
         if let next = connection.next, outbound.avoidStalledUpstream(lane, next.job, &queue, &router, &random, now),
             current.isDotSent
         {
             abort(next.id, on: id)
         }
-        guard current.stall == nil, outbound.isTooLate(current, on: connection, queue, router, now),
+        guard current.stallReply == nil, outbound.isTooLate(current, on: connection, queue, router, now),
             outbound.avoidStalledUpstream(lane, current.job, &queue, &router, &random, now)
         else { return }
         let reply = Reply(
@@ -65,7 +65,7 @@ extension Node {
                 outbound.withdraw(job, &queue, &router, now)
             else { continue }
             queue.jobs[job].startOver()
-            place(job)
+            routeJob(job)
         }
     }
 

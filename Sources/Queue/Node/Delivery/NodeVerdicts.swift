@@ -9,7 +9,7 @@ internal import SMTP
 extension Node {
     /// Ends one transaction: gives its recipients their verdicts, or continues the job on another upstream or connection.
     mutating func settle(
-        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, results: [SMTP.RecipientResult],
+        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.ResultOrigin, results: [SMTP.RecipientResult],
         isStale: Bool
     ) {
         let lane = source.lane
@@ -23,15 +23,15 @@ extension Node {
         defer { mark.end() }
         // A job is retried once after a dead connection without counting a failure; a second dead connection counts as a rejection.
         // A transaction that was only queued behind another does not use up that retry.
-        let isStale = isStale && (assignment.isAhead || !queue.jobs[assignment.job].hadStaleConnection)
-        if isStale, !assignment.isAhead {
+        let isStale = isStale && (assignment.isAwaitingStart || !queue.jobs[assignment.job].hadStaleConnection)
+        if isStale, !assignment.isAwaitingStart {
             queue.jobs[assignment.job].requireFreshConnection()
         }
         var settlement = Settlement(
             message: key, job: assignment.job, attempt: assignment.attempt,
             upstream: outbound.lanes[lane].upstream.name,
             remote: source.remote, verdicts: [])
-        settlement.isReportedOn = source.isReportedOn
+        settlement.upstreamSupportsDSN = source.upstreamSupportsDSN
         settlement.facts = DeliveryFacts(
             queued: assignment.began - assignment.queued, transaction: now.instant - assignment.began,
             provider: assignment.provider)
@@ -43,16 +43,16 @@ extension Node {
         }
         if let reason {
             settlement.verdicts = zip(assignment.recipients, results).map { ($0, .notSent($1.reply, reason)) }
-            settlement.continuing = assignment.recipients
+            settlement.continuingRecipients = assignment.recipients
             return finish(&settlement)
         }
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
-            settlement.continuing = outbound.applyConcurrencyLimit(
+            settlement.continuingRecipients = outbound.applyConcurrencyLimit(
                 results, assignment, on: id, source, &queue, &router, configuration, &random, &turn)
         }
         if watchesSenders, !isStale { senders.countTried(assignment, of: key, queue, journals, configuration, now) }
         var found = TransactionFindings()
-        let limited = settlement.continuing.isEmpty ? nil : Set(settlement.continuing)
+        let limited = settlement.continuingRecipients.isEmpty ? nil : Set(settlement.continuingRecipients)
         let actions =
             source.isDirect && !isStale
             ? outbound.reviewDirect(
@@ -75,26 +75,26 @@ extension Node {
             case _ where limited?.contains(recipient) == true:
                 settlement.verdicts.append((recipient, .notSent(result.reply, "too many connections")))
             case .unanswered(let reason):
-                if recipient == assignment.recipients[0], assignment.stall == nil {
+                if recipient == assignment.recipients[0], assignment.stallReply == nil {
                     let failure = Failure(upstream: lane, reply: Reply(451, 4, 4, 2, reason), stage: .finalDot)
                     router.blame(failure, assignment.job, &queue, &waits, &turn)
                 }
                 settlement.verdicts.append((recipient, .unanswered(reason)))
             case .failed(let reply), .deferred(let reply):
-                let verdict = judge(reply, at: result.stage, recipient, assignment.job, source, &found)
+                let verdict = judgeRejection(reply, at: result.stage, recipient, assignment.job, source, &found)
                 if let verdict { settlement.verdicts.append((recipient, verdict)) }
-            case .notSent(.notPermitted, _) where assignment.stall != nil:
-                found.evidence.refusal = assignment.stall
-                let failure = assignment.stall.map {
+            case .notSent(.notPermitted, _) where assignment.stallReply != nil:
+                found.evidence.refusal = assignment.stallReply
+                let failure = assignment.stallReply.map {
                     Failure(upstream: lane, reply: $0, stage: result.stage, cause: .stall)
                 }
                 if let failure { found.failed.append(FailedRecipient(recipient: recipient, failure: failure)) }
             case .notSent(.tooManyRecipients, let reply):
                 settlement.verdicts.append((recipient, .notSent(reply, "too many recipients for one transaction")))
-                settlement.continuing.append(recipient)
+                settlement.continuingRecipients.append(recipient)
             case .notSent(let reason, let reply) where isStale || reason == .notPermitted:
                 settlement.verdicts.append((recipient, .notSent(reply, reason.description)))
-                settlement.continuing.append(recipient)
+                settlement.continuingRecipients.append(recipient)
             case .notSent(let reason, let reply):
                 // A firewall or a proxy may end the session without a reply.
                 var isAboutNode = !source.isDirect
@@ -125,7 +125,7 @@ extension Node {
         }
         let failsOver =
             !found.failed.isEmpty && failOver(found.failed, of: assignment.job, &settlement)
-        learn(&found, assignment, lane)
+        updateUpstreamHealth(&found, assignment, lane)
         if !failsOver, !found.failed.isEmpty {
             waits.recordUndelivered(found, settlement, assignment.job, &queue, &router, now)
         }
@@ -134,7 +134,7 @@ extension Node {
             // does not defer all domains. A probe always counts, so that parked mail can expire.
             let isOutage =
                 router.monitor.results[lane].defersEverything && queue.jobs[assignment.job].backedOffDestination == nil
-            let mayBlame = source.isDirect ? settlement.continuing.isEmpty : !failsOver && !isOutage
+            let mayBlame = source.isDirect ? settlement.continuingRecipients.isEmpty : !failsOver && !isOutage
             waits.recordDomainResults(
                 assignment, results, isDirect: source.isDirect, mayBlame: mayBlame, &queue, &router, configuration,
                 &random,
@@ -144,8 +144,8 @@ extension Node {
     }
 
     /// Classifies one recipient's rejection. Returns its verdict, or nil if it may fail over.
-    private mutating func judge(
-        _ reply: Reply, at stage: Stage, _ recipient: UInt32, _ job: JobKey, _ source: LaneConnection.Source,
+    private mutating func judgeRejection(
+        _ reply: Reply, at stage: Stage, _ recipient: UInt32, _ job: JobKey, _ source: LaneConnection.ResultOrigin,
         _ found: inout TransactionFindings
     ) -> Verdict? {
         let lane = source.lane
@@ -173,7 +173,7 @@ extension Node {
                     && router.monitor.rejectedSenders[lane].lastSender != queue[key].senderKey
             router.monitor.record(.result(isUnexplained: reply.isPermanent && isSuspect), of: lane, at: now.instant)
         }
-        if judgement.beginsGrace { queue[key].beginGrace(of: Int(recipient), at: now.instant) }
+        if judgement.beginsGrace { queue[key].beginAccessDenialGrace(of: Int(recipient), at: now.instant) }
         let address = queue[key].recipients[Int(recipient)].address
         let isUnknownUser = meaning.replyClass == .badRecipient && stage != .mail
         switch judgement.action {
@@ -190,7 +190,7 @@ extension Node {
             if stage == .finalDot { found.contentVerdict = verdict }
             return verdict
         case .hold:
-            found.contentVerdict = .withheld(reply)
+            found.contentVerdict = .heldAfterRejection(reply)
             return found.contentVerdict
         case .retryLater: return .deferred(reply)
         case .failOver(let cause, let isPermanent):
@@ -204,7 +204,7 @@ extension Node {
 
     // MARK: Upstream health and reputation
 
-    private mutating func learn(
+    private mutating func updateUpstreamHealth(
         _ found: inout TransactionFindings, _ assignment: LaneConnection.Assignment, _ lane: Int
     ) {
         let changes = outbound.recordEvidence(&found, assignment, lane, &queue, &router, waits, now)

@@ -10,7 +10,7 @@ struct Outbound: ~Copyable, Sendable {
     var connections = Slab<LaneConnection>()
     var transactions = Slab<TransactionState>()
     /// The settlements that wait for their message to be read from disk, so that a report can quote it.
-    private(set) var settling: [Ticket: Settlement] = [:]
+    private(set) var suspendedSettlements: [Ticket: Settlement] = [:]
     var reports = ReportComposer()
     var stalls = StallReview()
     /// Whether any upstream reports on the mail that it has accepted.
@@ -19,11 +19,11 @@ struct Outbound: ~Copyable, Sendable {
 
     init(_ upstreams: [Upstream]) {
         lanes = Lanes(upstreams)
-        hasFeedback = upstreams.contains(where: \.isConfirmed)
+        hasFeedback = upstreams.contains(where: \.reportsDeliveryStatus)
     }
 
     mutating func reconfigure(_ upstreams: [Upstream]) {
-        hasFeedback = upstreams.contains(where: \.isConfirmed)
+        hasFeedback = upstreams.contains(where: \.reportsDeliveryStatus)
         resetSites()
     }
 
@@ -42,26 +42,26 @@ struct Outbound: ~Copyable, Sendable {
     /// Aborts the transactions at this upstream that are assigned to a connection but have not started.
     func interruptUnstarted(_ lane: Int, _ turn: inout Turn) {
         connections.forEach { key, connection in
-            guard connection.lane == lane, let next = connection.next, next.isAhead else { return }
+            guard connection.lane == lane, let next = connection.next, next.isAwaitingStart else { return }
             turn.emit(.interrupt(ConnectionID(key), transaction: next.id))
         }
     }
 
     /// Whether a job needs a new connection, and the next idle connection has never been used.
     func hasUnusedIdle(_ lane: Int) -> Bool {
-        guard lanes[lane].freshCount > 0, let last = lanes[lane].pool.idle.last else { return false }
-        return connection(last)?.used == 0
+        guard lanes[lane].newConnectionJobCount > 0, let last = lanes[lane].pool.idle.last else { return false }
+        return connection(last)?.transactionCount == 0
     }
 
     /// Whether this recipient's outcome is waiting for a read of the message.
     func isSettling(_ key: MessageKey, _ recipient: UInt32) -> Bool {
-        settling.values.contains { $0.message == key && $0.verdicts.contains { $0.recipient == recipient } }
+        suspendedSettlements.values.contains { $0.message == key && $0.verdicts.contains { $0.recipient == recipient } }
     }
 
     /// Whether a late outcome is waiting for the message to be read from disk. During that wait, the message has no job or pending
     /// command that marks it as busy.
     func isSettlingWithoutJob(_ key: MessageKey) -> Bool {
-        settling.values.contains { $0.message == key && $0.job == nil }
+        suspendedSettlements.values.contains { $0.message == key && $0.job == nil }
     }
 
     func isDotSent(_ transaction: TransactionState, _ key: SlabKey) -> Bool {
@@ -73,13 +73,13 @@ struct Outbound: ~Copyable, Sendable {
     mutating func readOriginal(for settlement: Settlement, _ queue: inout MessageQueue, _ turn: inout Turn) {
         if let job = settlement.job { queue.jobs[job].move(to: .settling) }
         let ticket = turn.makeTicket()
-        settling[ticket] = settlement
+        suspendedSettlements[ticket] = settlement
         let limit = settlement.quotedLimit(queue[settlement.message])
         turn.emit(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
     }
 
     @discardableResult
-    mutating func resumeSettlement(_ ticket: Ticket) -> Settlement? { settling.removeValue(forKey: ticket) }
+    mutating func resumeSettlement(_ ticket: Ticket) -> Settlement? { suspendedSettlements.removeValue(forKey: ticket) }
 
     /// Applies some of a settlement's verdicts to their recipients, and returns the results for the outcome frame.
     func applyVerdicts(
@@ -102,8 +102,8 @@ struct Outbound: ~Copyable, Sendable {
                 results[results.count - 1].greylistedSource =
                     lanes[greylisting.lane].sourceAddress(at: greylisting.source) ?? ""
             }
-            if settlement.isReportedOn, queue[key].options.recipient(Int(recipient)).wants(.success) {
-                results[results.count - 1].isReportedOn = true
+            if settlement.upstreamSupportsDSN, queue[key].options.recipient(Int(recipient)).wants(.success) {
+                results[results.count - 1].isDSNDelegated = true
             }
         }
         return results
@@ -117,5 +117,5 @@ struct TransactionState: Sendable {
     var committed: Instant?
     var isAttemptCommitted: Bool { committed != nil }
     /// Set if this node lost the journal during the transaction.
-    var orphan: Orphan?
+    var orphan: OrphanedTransaction?
 }

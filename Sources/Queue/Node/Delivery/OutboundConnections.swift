@@ -18,7 +18,7 @@ extension Outbound {
             $0.source.localAddress = localAddress
             $0.isReady = true
             $0.source.remote = remote
-            $0.source.isReportedOn = capabilities.dsn
+            $0.source.upstreamSupportsDSN = capabilities.dsn
             $0.capabilities = capabilities
             $0.sizeLimit = sizeLimit
             $0.messageLimit = messageLimit
@@ -47,9 +47,9 @@ extension Outbound {
     }
 
     /// Offers a connection that got no job to the next one.
-    mutating func putBack(_ id: ConnectionID) {
+    mutating func returnToPool(_ id: ConnectionID) {
         let lane = connections[id.key].lane
-        if let site = connections[id.key].direct?.site { lanes[lane].sites.touch(site) }
+        if let site = connections[id.key].direct?.site { lanes[lane].sites.markChanged(site) }
         if connections[id.key].current == nil {
             lanes[lane].pool.addIdle(id)
         } else if connections[id.key].current?.isDotSent == true {
@@ -65,7 +65,7 @@ extension Outbound {
         connections[id.key].next?.begin(at: now.instant)
         guard connections[id.key].mayPipeline, lanes[lane].upstream.pipelining else { return nil }
         if let site = connections[id.key].direct?.site {
-            lanes[lane].sites.touch(site)
+            lanes[lane].sites.markChanged(site)
         } else {
             lanes[lane].pool.addPipelinable(id)
         }
@@ -93,7 +93,7 @@ extension Outbound {
         var limit = lanes[lane].maximumRecipients
         if let site = connections[id.key].direct?.site {
             let announced = connections[id.key].capabilities.recipientLimit ?? .max
-            limit = max(1, min(limit, announced, lanes[lane].sites[health: site].refusedCount / 2))
+            limit = max(1, min(limit, announced, lanes[lane].sites[health: site].refusedRecipientCount / 2))
         }
         let all = queue.jobs[key].recipients
         guard all.count > limit || domainLimit != nil else { return nil }
@@ -133,7 +133,7 @@ extension Outbound {
         _ job: JobKey, of message: MessageID, in journal: JournalID, epoch: UInt64, on id: ConnectionID
     ) {
         for assignment in connection(id)?.assignments ?? [] where assignment.job == job {
-            transactions[SlabKey(number: assignment.id)].orphan = Orphan(
+            transactions[SlabKey(number: assignment.id)].orphan = OrphanedTransaction(
                 journal: journal, epoch: epoch, message: message, attempt: assignment.attempt,
                 recipients: assignment.recipients)
         }
@@ -147,7 +147,7 @@ extension Outbound {
                 busy.insert(transaction.journal)
             }
         }
-        for settlement in settling.values { busy.insert(queue[settlement.message].journal) }
+        for settlement in suspendedSettlements.values { busy.insert(queue[settlement.message].journal) }
         return busy
     }
 
@@ -173,7 +173,8 @@ extension Outbound {
             since = waitingSince(assignment, lastProgress: connection.lastProgress)
             limit += Self.timePerRecipient * assignment.recipients.count
             if assignment.isDotSent, queue.jobs.contains(assignment.job) {
-                limit += Self.timePerByte * min(Int(queue[queue.jobs[assignment.job].message].contentCount), 4 << 20)
+                limit +=
+                    Self.timePerByte * min(Int(queue[queue.jobs[assignment.job].message].contentByteCount), 4 << 20)
             }
         }
         return since.flatMap { now.instant - $0 >= limit ? now.instant - $0 : nil }
@@ -192,7 +193,7 @@ extension Outbound {
         let mayPipeline =
             lanes[lane].upstream.pipelining
             && lanes[lane].sites.first(at: site, isAtNextHost: true) == nil
-            && lanes[lane].pool.open <= share
+            && lanes[lane].pool.openCount <= share
         return lanes[lane].sites.connections(to: site).compactMap { id in
             guard let connection = connection(id), let session = connection.direct else { return nil }
             let state: ConnectionChoice.Candidate.State =
@@ -202,7 +203,7 @@ extension Outbound {
                 default: .busy
                 }
             let isSuitable =
-                state != .busy && (connection.used == 0 || !queue.jobs[key].needsFreshConnection)
+                state != .busy && (connection.transactionCount == 0 || !queue.jobs[key].needsFreshConnection)
                 && session.suits(mail, requiresTLS: requiresTLS, verifiesAll: verifiesAll, at: now)
             return ConnectionChoice.Candidate(id: id, session: session, state: state, isSuitable: isSuitable)
         }
@@ -210,11 +211,11 @@ extension Outbound {
 
     /// Limits the source address to its other connections at the job's site. Returns false if it has none.
     mutating func reduceSiteConnections(
-        for mail: DirectTry?, without id: ConnectionID, _ source: LaneConnection.Source, _ now: Now
+        for mail: DirectTry?, without id: ConnectionID, _ source: LaneConnection.ResultOrigin, _ now: Now
     ) -> Bool {
         guard let name = mail?.hosts.site else { return false }
         let lane = source.lane
-        let site = lanes[lane].sites.touch(.hosts(name))
+        let site = lanes[lane].sites.markChanged(.hosts(name))
         let address = lanes[lane].sourceAddress(at: source.localAddress) ?? ""
         let others = lanes[lane].sites.connections(to: site).count {
             $0 != id && connections[$0.key].direct?.source == address

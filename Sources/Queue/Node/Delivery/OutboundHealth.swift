@@ -27,7 +27,7 @@ extension Outbound {
             siteConnected(id, facts, &queue, &router, now)
         } else if let expiry = facts.certificateExpiry {
             router.monitor.record(
-                .certificate(expiry: expiry, notice: facts.certificateNotice), of: lane, at: now.instant)
+                .certificate(expiry: expiry, notice: facts.certificateWarningPeriod), of: lane, at: now.instant)
         }
         let changes = router.monitor.record(
             .connected(connect: facts.connect, greeting: facts.greeting), of: lane, at: now.instant)
@@ -40,16 +40,16 @@ extension Outbound {
         _ now: Now
     ) -> ConnectionFailure {
         let lane = connection.lane
-        let against = failure.reply.map { router.classifier.classify($0, at: failure.stage, provider: nil).against }
+        let against = failure.reply.map { router.classifier.classify($0, at: failure.stage, provider: nil).attribution }
         // Connections that are still opening count too: a rejection is faster than TLS and a login.
-        if against == .concurrency, lanes[lane].pool.open > 0, router.monitor.health[lane].condition == .up {
-            router.monitor.record(.concurrencyLimit(others: lanes[lane].pool.open), of: lane, at: now.instant)
+        if against == .concurrency, lanes[lane].pool.openCount > 0, router.monitor.health[lane].condition == .up {
+            router.monitor.record(.concurrencyLimit(others: lanes[lane].pool.openCount), of: lane, at: now.instant)
             return .concurrencyLimit
         }
         if let job = connection.openedFor { queue.sourceFailed(for: job) }
         // If other connections are open, treat this failure as the upstream's connection limit, but only if the upstream replied or
         // was recently active. Otherwise those connections may be hanging, and further jobs should go elsewhere.
-        let working = lanes[lane].pool.open - lanes[lane].pool.connecting
+        let working = lanes[lane].pool.openCount - lanes[lane].pool.connectingCount
         let isAlive =
             failure.reply != nil || router.monitor.health[lane].lastAnswer.map { $0 >= connection.idleSince } ?? false
         if working > 0, isAlive, router.monitor.health[lane].condition == .up {
@@ -61,7 +61,7 @@ extension Outbound {
         let isRefusal = failure.reply.map {
             $0.isPermanent && against != .concurrency || against?.deniesAccess == true
         }
-        return .outage(isAccess: isRefusal ?? failure.isAboutAccess, isConcurrency: against == .concurrency)
+        return .outage(isAccess: isRefusal ?? failure.isLoginNegotiationFailure, isConcurrency: against == .concurrency)
     }
 
     mutating func markDown(
@@ -74,7 +74,7 @@ extension Outbound {
             isAccess ? .loginRefused(reason, stage) : .unreachable(reason, stage, spread: random.fraction()), of: lane,
             at: turn.now.instant)
         if wasUp {
-            let wait = router.monitor.health[lane].wait(at: turn.now.instant)
+            let wait = router.monitor.health[lane].timeUntilNextProbe(at: turn.now.instant)
             turn.log(.upstreamDown(lanes[lane].upstream.name, reason: reason, next: wait))
         }
         reportConnections(lane, &router, turn.now)
@@ -116,7 +116,7 @@ extension Outbound {
     }
 
     /// Finds the stalled connections, and shows each lane's queue to the monitor.
-    func surveyLanes(_ queue: borrowing MessageQueue, _ router: inout Router, _ now: Now) -> (
+    func detectStallsAndCongestion(_ queue: borrowing MessageQueue, _ router: inout Router, _ now: Now) -> (
         stalled: [StalledConnection], isAnyCongested: Bool
     ) {
         let limits = lanes.indices.map { router.monitor.stallLimit(of: $0) }
@@ -129,12 +129,12 @@ extension Outbound {
         var isAnyCongested = false
         for lane in lanes.indices {
             var sample = QueueSample()
-            sample.ready = lanes[lane].readyCount
-            sample.waiting = lanes[lane].countWaiting()
-            sample.isPaced = lanes[lane].isPaced && router.limits.hasPaces
-            sample.connections = lanes[lane].pool.open
+            sample.readyJobCount = lanes[lane].readyCount
+            sample.waitingJobCount = lanes[lane].countWaiting()
+            sample.isPaced = lanes[lane].isPaced && router.limits.hasThrottles
+            sample.connections = lanes[lane].pool.openCount
             sample.stalls = stalled.filter { $0.lane == lane }.map(\.wait)
-            let peers = sample.waiting > 0 ? router.peers(of: lane) : []
+            let peers = sample.waitingJobCount > 0 ? router.peers(of: lane) : []
             if router.monitor.review(sample, of: lane, peers: peers, at: now.instant) { isAnyCongested = true }
         }
         return (stalled, isAnyCongested)
@@ -150,7 +150,8 @@ extension Outbound {
             return stalledTime(of: connection, stallLimit: router.settings.targetDelay, queue, now) != nil
         }
         let age = max(now.instant - assignment.queued, now.wall - queue.jobs[assignment.job].begun)
-        return age >= router.monitor.latestMove || router.monitor.isCongested(connection.lane, at: now.instant)
+        return age >= router.monitor.maximumAgeBeforeFailover
+            || router.monitor.isCongested(connection.lane, at: now.instant)
     }
 
     /// Tells the monitor and the limits what a transaction has shown.
@@ -161,14 +162,14 @@ extension Outbound {
     ) -> ConditionChanges {
         found.evidence.began = assignment.began
         found.evidence.failed = found.failed.count
-        found.evidence.isOverdue = assignment.stall != nil
+        found.evidence.isOverdue = assignment.stallReply != nil
         let key = queue.jobs[assignment.job].message
         if !found.failed.isEmpty {
             let first = queue[key].recipients[Int(assignment.recipients[0])]
             found.evidence.isFirstTry = first.tries <= 1
             found.evidence.isMessageRejected = found.failed.contains(where: \.failure.isUnexplainedRejection)
             found.evidence.isKnownDestinationFault =
-                found.blamesDestination && waits.destinations.known(first.address) != nil
+                found.blamesDestination && waits.destinations.trackedDestination(first.address) != nil
                 && !router.monitor.results[lane].defersEverything
         }
         if let (kind, reply) = found.objection {
@@ -182,7 +183,7 @@ extension Outbound {
         }
         if let stage = found.evidence.throttledAt {
             // Throttling at MAIL applies to the whole upstream, not to one provider.
-            router.limits.rateLimited(
+            router.limits.recordRateLimitReply(
                 upstream: lane, provider: stage == .mail ? nil : assignment.provider, at: now.instant)
         }
         return router.monitor.record(found.evidence, of: lane, for: queue.mail(of: assignment.job), at: now)
@@ -192,11 +193,11 @@ extension Outbound {
         _ recipients: Int, to provider: ProviderID, _ lane: Int, _ router: inout Router, _ now: Now
     ) {
         lanes[lane].resetRetryPauses()
-        router.cost.sent(upstream: lane, recipients: recipients, at: now)
-        let wasPaced = router.limits.hasPaces
-        router.limits.succeeded(upstream: lane, provider: provider, at: now.instant)
+        router.cost.recordSent(upstream: lane, recipients: recipients, at: now)
+        let wasPaced = router.limits.hasThrottles
+        router.limits.recordSuccess(upstream: lane, provider: provider, at: now.instant)
         // The throttling has ended, so release the jobs that waited for it. They would delay later mail.
-        if wasPaced, !router.limits.hasPaces {
+        if wasPaced, !router.limits.hasThrottles {
             lanes.indices.forEach { lanes[$0].recheckLimits(at: now.instant) }
         }
     }
@@ -212,7 +213,7 @@ extension Outbound {
                 .reportedFailure(event.smtpReply, cause, mail.provider), of: upstream, at: now.instant)
         }
         // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.
-        guard found?.against.isThrottling == true || cause == .block || cause == .permission else { return }
+        guard found?.attribution.isThrottling == true || cause == .block || cause == .permission else { return }
         let recipient = event.recipient.senderKey(user: "")
         router.monitor.record(
             .reportedBlock(mail, reply: event.reply, recipient: recipient), of: upstream, at: now.instant)
@@ -221,20 +222,20 @@ extension Outbound {
     /// Whether mail that queues for this upstream waits only for its turn.
     func isWorking(_ lane: Int, at now: Now, _ router: Router) -> Bool {
         guard router.monitor.health[lane].isUsable, !router.monitor.health[lane].isRefusing else { return false }
-        let trouble = UpstreamStatus.Trouble(of: lane, router, isConnected: lanes[lane].pool.open > 0, at: now)
+        let trouble = UpstreamStatus.Trouble(of: lane, router, isConnected: lanes[lane].pool.openCount > 0, at: now)
         return trouble.map { $0.reply == nil && $0.delaySeconds == nil } ?? true
     }
 
     /// An upstream that is down gets probes instead. A check must not exceed the cluster's limit on connections either.
     func isIdle(_ lane: Int, _ now: Now, _ router: Router) -> Bool {
-        router.monitor.health[lane].isUsable && lanes[lane].pool.open == 0
-            && !router.limits.used(upstream: lane, at: now.instant).contains {
+        router.monitor.health[lane].isUsable && lanes[lane].pool.openCount == 0
+            && !router.limits.limitUses(upstream: lane, at: now.instant).contains {
                 $0.name == "connections" && $0.used >= $0.limit
             }
     }
 
     /// The lanes of the configured upstreams, and of removed ones that still have open connections.
     func lanesInStatus(_ router: Router) -> [Int] {
-        lanes.indices.filter { !router.monitor.health[$0].isRemoved || lanes[$0].pool.open > 0 }
+        lanes.indices.filter { !router.monitor.health[$0].isRemoved || lanes[$0].pool.openCount > 0 }
     }
 }

@@ -26,14 +26,14 @@ extension Outbound {
     /// Updates the counts for a job that has left its lane, and returns its reservation to the limits.
     mutating func leaveLane(_ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now)
     {
-        lanes[lane].dismiss(&queue.jobs[key], &router.limits, at: now.instant)
+        lanes[lane].releaseJob(&queue.jobs[key], &router.limits, at: now.instant)
     }
 
     /// Removes a job from its lane. Returns false if it is running, or its outcome is being written.
     mutating func withdraw(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now) -> Bool {
         switch queue.jobs[key].place {
         case .ready(let lane):
-            lanes[lane].remove(key, at: queue.jobs[key].standing)
+            lanes[lane].remove(key, at: queue.jobs[key].queuePosition)
             leaveLane(key, lane, &queue, &router, now)
         case .unplaced: break
         case .running, .settling: return false
@@ -105,7 +105,8 @@ extension Outbound {
         -> Bool
     {
         let limit = lanes[lane].upstream.maximumMessageSize?.bytes ?? .max
-        return router.monitor.authoritative.has(upstream: lane) && queue[queue.jobs[key].message].contentCount <= limit
+        return router.monitor.authoritativeUpstreams.has(upstream: lane)
+            && queue[queue.jobs[key].message].contentByteCount <= limit
     }
 
     /// Describes a job for the router, and tells the router how long the queues are.
@@ -117,9 +118,9 @@ extension Outbound {
         var request = RoutingRequest(
             route: queue.jobs[key].route, mail: queue.mail(of: key), isNullSender: isNullSender)
         request.tried = queue.jobs[key].tried
-        request.unable = queue.jobs[key].lacking | withoutQuota
-        request.stalled = queue.jobs[key].stalledAt
-        request.preferred = queue.jobs[key].greylisting?.lane
+        request.incapableUpstreams = queue.jobs[key].incapableUpstreams | withoutQuota
+        request.stalled = queue.jobs[key].stalledUpstreams
+        request.preferredUpstream = queue.jobs[key].greylisting?.lane
         return request
     }
 
@@ -140,7 +141,7 @@ extension Outbound {
         _ lane: Int, _ job: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ random: inout SeededRandom,
         _ now: Now
     ) -> Bool {
-        guard queue.jobs.contains(job), !queue.jobs[job].stalledAt.has(upstream: lane),
+        guard queue.jobs.contains(job), !queue.jobs[job].stalledUpstreams.has(upstream: lane),
             hasAlternative(for: job, stalled: Router.Mask.only(lane), &queue, &router, &random, now)
         else { return false }
         queue.jobs[job].avoid(stalled: lane)

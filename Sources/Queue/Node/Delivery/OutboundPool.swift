@@ -26,15 +26,15 @@ extension Outbound {
         _ lane: Int, allowed: Int, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
     ) {
         // Close a used connection to make room for a job that needs a new one.
-        while lanes[lane].pool.open >= allowed,
-            lanes[lane].freshCount > lanes[lane].pool.connecting,
+        while lanes[lane].pool.openCount >= allowed,
+            lanes[lane].newConnectionJobCount > lanes[lane].pool.connectingCount,
             let used = lanes[lane].pool.idle.first
         {
             close(used, &queue, &router, &turn)
         }
-        while lanes[lane].pool.open < allowed,
-            lanes[lane].pool.connecting < lanes[lane].reusableCount
-                + lanes[lane].freshCount
+        while lanes[lane].pool.openCount < allowed,
+            lanes[lane].pool.connectingCount < lanes[lane].reusedConnectionJobCount
+                + lanes[lane].newConnectionJobCount
         {
             let job = lanes[lane].takeLastGreylisted()
             open(lane, job: job, queue, &router, &turn)
@@ -60,7 +60,7 @@ extension Outbound {
         connections.remove(id.key)
         if let job = lanes[lane].takeReserved(id) { enterLane(job, lane, atHead: true, &queue, &router, now) }
         if let site = connection.direct?.site { lanes[lane].sites.closed(id, to: site) }
-        if let domain = connection.probed { lanes[lane].sites.network.abandonProbe(of: domain) }
+        if let domain = connection.probedDomain { lanes[lane].sites.network.abandonProbe(of: domain) }
     }
 
     /// Closes an idle connection now, and a busy one after the messages that it already has.
@@ -98,7 +98,8 @@ extension Outbound {
     /// they would use up the limit and block the nodes that can reach the upstream.
     func reportConnections(_ lane: Int, _ router: inout Router, _ now: Now) {
         let areHanging = router.monitor.health[lane].failingStage == .connect && !hasRecentContact(lane, router, now)
-        router.limits.connectionsChanged(upstream: lane, open: areHanging ? 0 : lanes[lane].pool.open, at: now.instant)
+        router.limits.connectionsChanged(
+            upstream: lane, open: areHanging ? 0 : lanes[lane].pool.openCount, at: now.instant)
     }
 
     func nextDeadline(_ router: Router, _ now: Now) -> Instant? {

@@ -11,7 +11,7 @@ extension Outbound {
     /// a job's remaining recipients.
     private static let transactionsPerJob = 32
 
-    mutating func transact(
+    mutating func beginTransaction(
         _ key: JobKey, on id: ConnectionID, reportSender: Address?, _ queue: inout MessageQueue,
         _ journals: inout JournalTable, _ router: inout Router, _ turn: inout Turn
     ) {
@@ -28,20 +28,20 @@ extension Outbound {
         let assignment = LaneConnection.Assignment(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
             isRetry: queue.jobs[key].isRetry, began: turn.now.instant, queued: queue.jobs[key].queued,
-            isAhead: connections[id.key].current?.isDotSent == false)
+            isAwaitingStart: connections[id.key].current?.isDotSent == false)
         if connections[id.key].current == nil {
             connections[id.key].current = assignment
         } else {
             connections[id.key].next = assignment
         }
-        connections[id.key].used += 1
+        connections[id.key].transactionCount += 1
         let record = AttemptRecord(
             message: queue[message].id, number: attempt, time: turn.now.wall, upstream: upstream, recipients: recipients
         )
         _ = journals.append(record, to: journal)
         let offset = queue[message].offset
         journals.withAnsweredOffsets(in: journal) { $0.record(upTo: offset &+ 1) }
-        journals.follow(journal, by: .attempt(id, transaction: transaction))
+        journals.followCommit(journal, by: .attempt(id, transaction: transaction))
         turn.emit(
             .transact(
                 id,
@@ -57,9 +57,9 @@ extension Outbound {
     ) {
         let lane = connections[id.key].lane
         guard let (first, limit) = firstTransaction(of: key, queue, on: id) else { return }
-        router.limits.reduce(
+        router.limits.reduceReservation(
             upstream: lane, provider: queue.jobs[key].provider,
-            recipients: lanes[lane].nextRecipients(of: key, queue) - first.count,
+            recipients: lanes[lane].nextRecipientCount(of: key, queue) - first.count,
             at: now.instant)
         let chosen = Set(first)
         let rest = queue.jobs[key].recipients.filter { !chosen.contains($0) }
@@ -69,7 +69,7 @@ extension Outbound {
             let part = queue.splitOff(Array(rest[start...].prefix(size)), from: key)
             let job = queue.jobs[part]
             queue.jobs[part].move(to: .ready(upstream: lane))
-            lanes[lane].count(1, of: job.provider)
+            lanes[lane].adjustDemand(1, of: job.provider)
             if lanes[lane].isDirect {
                 enterSite(part, lane, atHead: true, &queue, &router, now)
             } else {
@@ -90,12 +90,12 @@ extension Outbound {
         else { return false }
         let lane = connections[id.key].lane
         // Only if no other connection would take the job sooner, and the current message is not large.
-        return lanes[lane].reusableCount > lanes[lane].pool.open
+        return lanes[lane].reusedConnectionJobCount > lanes[lane].pool.openCount
             && lanes[lane].upstream.pipelining
-            && queue[queue.jobs[current.job].message].contentCount <= Node.inlineLimit
+            && queue[queue.jobs[current.job].message].contentByteCount <= Node.inlineLimit
             && router.monitor.checkConnections(to: lane, at: now.instant).isUsable
             && !router.monitor.health[lane].isRefusing
-            && lanes[lane].pool.open <= router.limits.connections(upstream: lane, at: now.instant)
+            && lanes[lane].pool.openCount <= router.limits.connections(upstream: lane, at: now.instant)
     }
 
     func permitsFinalDot(transaction: UInt64, at now: Now, _ cluster: ClusterNode) -> Bool {
@@ -106,7 +106,7 @@ extension Outbound {
         if cluster.settings.has(.dotWithoutLease) { return true }
         let journal = transactions[key].journal
         return transactions[key].orphan == nil && cluster.isActive(journal)
-            && cluster.holdsLease(journal, for: ClusterSettings.leaseGuard, at: now.instant)
+            && cluster.holdsLease(journal, for: ClusterSettings.leaseSafetyMargin, at: now.instant)
     }
 
     /// Starts the next transaction, or idles or closes the connection. Returns the next one if the connection has broken.
@@ -118,7 +118,7 @@ extension Outbound {
         var next = connections[id.key].next.take()
         var response: Duration?
         if isUsable, current.isDotSent, queue.jobs.contains(current.job),
-            queue[queue.jobs[current.job].message].contentCount <= Node.inlineLimit,
+            queue[queue.jobs[current.job].message].contentByteCount <= Node.inlineLimit,
             let since = waitingSince(current, lastProgress: connections[id.key].lastProgress)
         {
             response = turn.now.instant - since
@@ -130,10 +130,10 @@ extension Outbound {
             connections[id.key].idleSince = turn.now.instant
             lanes[lane].pool.removePipelinable(id)
             if connections[id.key].current == nil {
-                if connections[id.key].used >= connections[id.key].messageLimit || !mayIdle
+                if connections[id.key].transactionCount >= connections[id.key].messageLimit || !mayIdle
                     || router.monitor.health[lane].isOff
-                    || router.monitor.health[lane].isRefusing && lanes[lane].pool.open > 1
-                    || lanes[lane].pool.open > router.limits.connections(upstream: lane, at: turn.now.instant)
+                    || router.monitor.health[lane].isRefusing && lanes[lane].pool.openCount > 1
+                    || lanes[lane].pool.openCount > router.limits.connections(upstream: lane, at: turn.now.instant)
                 {
                     close(id, &queue, &router, &turn)
                 } else {
@@ -156,13 +156,13 @@ extension Outbound {
             var next = connection.next, next.id == transaction
         else { return nil }
         update(id) { ($0.next, $0.messageLimit) = (nil, 0) }
-        next.isAhead = true
+        next.isAwaitingStart = true
         return next
     }
 
     /// Removes a transaction, and settles its account with the limits.
     mutating func endTransaction(
-        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, results: [SMTP.RecipientResult],
+        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.ResultOrigin, results: [SMTP.RecipientResult],
         isStale: Bool, _ router: inout Router, _ now: Now
     ) -> TransactionState? {
         let lane = source.lane
@@ -171,7 +171,7 @@ extension Outbound {
             router.limits.giveBack(
                 upstream: lane, provider: assignment.provider, recipients: assignment.recipients.count, at: now.instant)
         } else {
-            router.limits.finished(upstream: lane, provider: assignment.provider, at: now.instant)
+            router.limits.finishTransaction(upstream: lane, provider: assignment.provider, at: now.instant)
             router.limits.refundBudget(
                 upstream: lane, recipients: assignment.recipients.count, accepted: results.count(where: \.isDelivered))
         }
@@ -186,9 +186,9 @@ extension Outbound {
         _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.Assignment, _ lane: Int,
         _ queue: borrowing MessageQueue
     ) -> String? {
-        if results.count > 1, results.allSatisfy({ $0.reply?.countsRecipients == true }) {
+        if results.count > 1, results.allSatisfy({ $0.reply?.rejectsRecipientCount == true }) {
             if let name = queue.jobs[assignment.job].direct?.hosts.site {
-                let site = lanes[lane].sites.touch(.hosts(name))
+                let site = lanes[lane].sites.markChanged(.hosts(name))
                 lanes[lane].sites[health: site].recordTooManyRecipients(results.count)
             } else {
                 lanes[lane].recordTooManyRecipients(results.count)
@@ -206,7 +206,7 @@ extension Outbound {
     func activity(in id: JournalID, isOverdue: Bool, _ queue: borrowing MessageQueue, _ router: Router) -> (
         isBusy: Bool, hanging: [(ConnectionID, transaction: UInt64)]
     ) {
-        var isBusy = settling.values.contains { queue[$0.message].journal == id }
+        var isBusy = suspendedSettlements.values.contains { queue[$0.message].journal == id }
         var hanging: [(ConnectionID, transaction: UInt64)] = []
         transactions.forEach { key, transaction in
             guard transaction.journal == id, transaction.orphan == nil else { return }

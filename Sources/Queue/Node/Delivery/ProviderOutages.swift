@@ -9,7 +9,7 @@ struct ProviderOutages: Sendable {
     enum Finding { case unknownUser, knownOutage, newOutage }
 
     /// The most suppressions that one `review` withdraws, and the most expired rejections that it drops per provider.
-    private static let reviewedAtOnce = 1000
+    private static let reviewBatchSize = 1000
 
     private var known = KnownRecipients()
     private var surges = RejectionSurges()
@@ -17,20 +17,24 @@ struct ProviderOutages: Sendable {
 
     static func recordKey(_ provider: String) -> String { "outage/" + provider }
 
-    mutating func recallDelivery(to address: [UInt8], at time: WallTime) { known.recall(address, at: time) }
+    mutating func restorePastDelivery(to address: [UInt8], at time: WallTime) {
+        known.restoreDelivery(address, at: time)
+    }
 
     mutating func recordDelivery(to address: Address, _ provider: ProviderID, _ now: Now) {
-        let wasRejected = known.accepted(address, at: now.wall)
-        surges.delivered(at: .init(address, provider), wasRejected: wasRejected, now.instant)
+        let wasRejected = known.recordDelivery(address, at: now.wall)
+        surges.recordDelivery(at: .init(address, provider), wasRejected: wasRejected, now.instant)
     }
 
     mutating func recordRejection(
         of address: Address, _ reply: Reply, _ provider: ProviderID, named name: String, submitted: WallTime?,
         isOutage: Bool, _ now: Now
     ) -> Finding {
-        guard let state = known.rejected(address, submitted: submitted, at: now.wall) else { return .unknownUser }
-        let place = RecentRefusals.Place(address, provider)
-        surges.rejected(at: place, named: name, reply, now.wall)
+        guard let state = known.recordRejection(address, submitted: submitted, at: now.wall) else {
+            return .unknownUser
+        }
+        let place = RecentRefusals.RefusalSource(address, provider)
+        surges.recordRejection(at: place, named: name, reply, now.wall)
         if isOutage { return .knownOutage }
         let isNew = state == .accepted || state == .reaccepted && submitted == nil
         return isNew && surges.count(address, at: place, isReported: submitted != nil, now) ? .newOutage : .unknownUser
@@ -45,9 +49,10 @@ struct ProviderOutages: Sendable {
         var addresses: [Address] = []
         for (place, name) in surges.providers.map({ ($0.key, $0.value.name) }) {
             if records.visibleRecord(Self.recordKey(name), at: now.wall) == nil {
-                surges.expire(Self.reviewedAtOnce, at: place, now.wall)
+                surges.expire(Self.reviewBatchSize, at: place, now.wall)
             } else {
-                addresses += surges.take(Self.reviewedAtOnce - addresses.count, at: place, until: now.wall)
+                addresses += surges.takeRejectedAddresses(
+                    Self.reviewBatchSize - addresses.count, at: place, until: now.wall)
             }
         }
         return addresses
@@ -61,7 +66,8 @@ struct ProviderOutages: Sendable {
             return Problem(
                 .providerOutage, severity: .warning, subject: provider.name,
                 summary: "\(provider.name) rejects many addresses as unknown that recently accepted mail",
-                says: provider.lastReply, effect: "mail to these addresses is deferred, and they are not suppressed",
+                remoteReply: provider.lastReply,
+                effect: "mail to these addresses is deferred, and they are not suppressed",
                 automaticAction:
                     "retries them, and bounces those that are still rejected after \(until.rfc3339.prefix(16))Z",
                 remedy: "check the provider's status page · once it has recovered: baton queue retry --state deferred")

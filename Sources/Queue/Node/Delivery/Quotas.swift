@@ -17,7 +17,7 @@ extension Outbound {
         var exhausted: Router.Mask = 0
         for lane in lanes.indices where lacksQuota(key, lane, queue, router) { exhausted |= 1 << Router.Mask(lane) }
         guard exhausted != 0 else { return 0 }
-        let excluded = queue.jobs[key].tried | queue.jobs[key].lacking
+        let excluded = queue.jobs[key].tried | queue.jobs[key].incapableUpstreams
         return exhausted & router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~excluded
     }
 
@@ -50,7 +50,7 @@ extension Outbound {
     private func lacksQuota(_ key: JobKey, _ lane: Int, _ queue: borrowing MessageQueue, _ router: Router) -> Bool {
         router.isQuotaExhausted(
             upstream: lane, provider: queue.jobs[key].provider,
-            recipients: lanes[lane].nextRecipients(of: key, queue),
+            recipients: lanes[lane].nextRecipientCount(of: key, queue),
             priority: queue.jobs[key].priority)
     }
 
@@ -81,13 +81,16 @@ extension Outbound {
     }
 
     /// Why a job is postponed whose upstreams have all reached a limit. Only a configured rate lets a backlog drain.
-    func delayAtLimit(of job: JobKey, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now) -> Recipient.Delay
+    func delayAtLimit(of job: JobKey, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now)
+        -> Recipient.DelayCause
     {
         if queue.jobs[job].priority < 0 { return .bulk }
         let route = router.mask(route: queue.jobs[job].route, isNullSender: false)
-        let open = route & router.monitor.usable & ~upstreamsWithoutQuota(for: job, isNullSender: false, queue, router)
+        let open =
+            route & router.monitor.usableUpstreams & ~upstreamsWithoutQuota(
+                for: job, isNullSender: false, queue, router)
         let drains = lanes.indices.contains {
-            open.has(upstream: $0) && router.cost.overBudget(upstream: $0) == nil
+            open.has(upstream: $0) && router.cost.exhaustedBudget(upstream: $0) == nil
                 && !router.isThrottled(queue[queue.jobs[job].message].senderKey, at: $0, now.instant)
         }
         return drains ? .rate : .unexpected
@@ -97,7 +100,7 @@ extension Outbound {
     func publishDemand(_ router: inout Router) {
         for lane in lanes.indices {
             for (provider, count) in lanes[lane].demand {
-                router.limits.demand(upstream: lane, provider: provider, due: count)
+                router.limits.recordDemand(upstream: lane, provider: provider, due: count)
             }
         }
     }

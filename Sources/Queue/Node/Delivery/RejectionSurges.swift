@@ -9,7 +9,7 @@ internal import SMTP
 /// them, which detects an outage at once. Bounces that a relay reports arrive long after their deliveries, so they are compared
 /// with all deliveries of the last one to two hours.
 struct RejectionSurges: Sendable {
-    typealias Place = RecentRefusals.Place
+    typealias Place = RecentRefusals.RefusalSource
 
     struct Provider: Sendable {
         /// The provider's name, or the recipient domain if its provider is unknown.
@@ -28,26 +28,26 @@ struct RejectionSurges: Sendable {
     static let maximumRejected = 50_000
     private static let deliveriesPerRejection = 4
     private static let window = Duration.hours(1)
-    private static let counters = 4096
+    private static let counterCount = 4096
 
     private(set) var providers: [Place: Provider] = [:]
     private var rejectedCount = 0
     /// Wrapping counts of deliveries, by the hash of the place. A collision only makes detection less sensitive.
-    private var deliveries = [UInt32](repeating: 0, count: counters)
+    private var deliveries = [UInt32](repeating: 0, count: counterCount)
     /// The counts at the start of the current and the previous window.
     private var snapshots: (current: [UInt32], previous: [UInt32])
     private var windowStart = Instant(nanoseconds: 0)
 
     init() { snapshots = (deliveries, deliveries) }
 
-    mutating func delivered(at place: Place, wasRejected: Bool, _ now: Instant) {
+    mutating func recordDelivery(at place: Place, wasRejected: Bool, _ now: Instant) {
         advanceWindow(now)
-        deliveries[RejectionSurges.counter(of: place)] &+= 1
+        deliveries[RejectionSurges.counterIndex(of: place)] &+= 1
         if wasRejected { providers[place]?.isRejecting = false }
     }
 
     /// Notes a rejection of a known address, whether or not it counts towards a surge.
-    mutating func rejected(at place: Place, named name: String, _ reply: Reply, _ now: WallTime) {
+    mutating func recordRejection(at place: Place, named name: String, _ reply: Reply, _ now: WallTime) {
         guard providers[place] != nil || providers.count < RejectionSurges.maximumProviders else { return }
         providers[place, default: Provider(name: name, lastRejected: now)].lastRejected = now
         providers[place]?.lastReply = String(reply.description.prefix(Suppression.maximumReason))
@@ -58,7 +58,7 @@ struct RejectionSurges: Sendable {
     mutating func count(_ address: Address, at place: Place, isReported: Bool, _ now: Now) -> Bool {
         guard providers[place] != nil, rejectedCount < RejectionSurges.maximumRejected else { return false }
         advanceWindow(now.instant)
-        let counter = RejectionSurges.counter(of: place)
+        let counter = RejectionSurges.counterIndex(of: place)
         let delivered = deliveries[counter]
         providers[place]?.rejected.append((address, now.wall, delivered))
         rejectedCount += 1
@@ -75,7 +75,7 @@ struct RejectionSurges: Sendable {
     }
 
     /// Removes and returns up to `limit` addresses that were rejected at or before `time`, oldest first.
-    mutating func take(_ limit: Int, at place: Place, until time: WallTime) -> [Address] {
+    mutating func takeRejectedAddresses(_ limit: Int, at place: Place, until time: WallTime) -> [Address] {
         var taken: [Address] = []
         while taken.count < limit, let oldest = providers[place]?.rejected.first, oldest.at <= time {
             _ = providers[place]?.rejected.popFirst()
@@ -88,7 +88,7 @@ struct RejectionSurges: Sendable {
     /// Drops up to `limit` rejections that have left the window, and the provider once it has none.
     mutating func expire(_ limit: Int, at place: Place, _ now: WallTime) {
         let start = now + (.zero - RejectionSurges.window)
-        _ = take(limit, at: place, until: start)
+        _ = takeRejectedAddresses(limit, at: place, until: start)
         if let provider = providers[place], provider.rejected.isEmpty, provider.lastRejected <= start {
             providers[place] = nil
         }
@@ -100,5 +100,5 @@ struct RejectionSurges: Sendable {
         windowStart = now
     }
 
-    private static func counter(of place: Place) -> Int { Int(place.number % UInt64(counters)) }
+    private static func counterIndex(of place: Place) -> Int { Int(place.number % UInt64(counterCount)) }
 }

@@ -6,9 +6,9 @@ internal import SMTP
 /// Turns delivery reports into signed messages that fit an outcome frame.
 struct ReportComposer: Sendable {
     /// The number of reports signed in this turn.
-    private var signatures = 0
+    private var signatureCountInTurn = 0
 
-    mutating func endTurn() { signatures = 0 }
+    mutating func endTurn() { signatureCountInTurn = 0 }
 
     /// Nil if even the shortest form of the report is too long.
     mutating func compose(
@@ -16,13 +16,13 @@ struct ReportComposer: Sendable {
     ) -> AcceptRecord? {
         var report = report
         repeat {
-            let record = notice(of: report, inheriting: options, configuration, now)
-            if Frame.bodyLength(of: .accept(record)) <= Settlement.noticeLimit { return record }
+            let record = makeAcceptRecord(of: report, inheriting: options, configuration, now)
+            if Frame.bodyLength(of: .accept(record)) <= Settlement.maximumReportBytes { return record }
         } while report.shorten()
         return nil
     }
 
-    private mutating func notice(
+    private mutating func makeAcceptRecord(
         of report: DeliveryReport, inheriting options: EnvelopeOptions, _ configuration: NodeConfiguration, _ now: Now
     ) -> AcceptRecord {
         let content = report.content()
@@ -33,7 +33,7 @@ struct ReportComposer: Sendable {
             content: .inline(bytes), size: UInt64(bytes.count))
         record.isEightBit = isEightBit
         record.isInternationalized = content.smtputf8
-        record.concerns = report.originalID
+        record.originalMessageID = report.originalID
         // A report inherits the original's priority (RFC 6710 §4.6) and REQUIRETLS (RFC 8689 §5).
         record.options.priority = options.priority
         if options.tls == .required { record.options.tls = .required }
@@ -46,10 +46,10 @@ struct ReportComposer: Sendable {
         bytes: [UInt8], isEightBit: Bool
     ) {
         var (report, isEightBit) = (content.bytes, content.body == .eightBit)
-        guard !keys.isEmpty, signatures < Node.signaturesPerTurn else {
+        guard !keys.isEmpty, signatureCountInTurn < Node.signaturesPerTurn else {
             return (report, isEightBit)
         }
-        signatures += 1
+        signatureCountInTurn += 1
         if isEightBit {
             var encoder = SevenBitContent(signing: report, isWhole: true)
             report = encoder.append(report[...]) + encoder.finish()

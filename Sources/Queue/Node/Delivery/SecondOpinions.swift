@@ -8,7 +8,7 @@ internal import SMTP
 extension ClientUsage {
 
     /// The cluster-wide limit on second opinions for one user or client address at one provider.
-    private static let secondOpinions = Rate(10, .messages, per: .hours(1))
+    private static let secondOpinionLimit = Rate(10, .messages, per: .hours(1))
 
     /// When two upstreams have both rejected this many messages as spam, the sender's mail to that provider is held.
     private static let spamRejectionsBeforeHold = 10.0
@@ -20,7 +20,7 @@ extension ClientUsage {
     ) -> MailRule? {
         let first = queue.jobs[job].failures?.first { $0.cause == .spam } ?? second
         let sender = secondOpinionKey(job, rejectedBy: first.upstream, queue, router)
-        add(.confirmations, of: .judged(sender), within: [Self.secondOpinions], at: now.wall)
+        add(.confirmations, of: .rejectedSender(sender), within: [Self.secondOpinionLimit], at: now.wall)
         guard second.cause == .spam else { return nil }
         return countSpam(of: responsibleSender(job, queue, router), second.reply, records, now)
     }
@@ -33,11 +33,14 @@ extension ClientUsage {
         let mail = queue.mail(of: job)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
         let sender = secondOpinionKey(job, rejectedBy: lane, queue, router)
-        if reserve(.secondOpinions, of: .judged(sender), within: [Self.secondOpinions], at: now.wall) == nil {
+        if reserve(.secondOpinions, of: .rejectedSender(sender), within: [Self.secondOpinionLimit], at: now.wall) == nil
+        {
             return .failOver
         }
-        let confirmed = used(.confirmations, of: .judged(sender), per: Self.secondOpinions.period, at: now.wall)
-        let asked = used(.secondOpinions, of: .judged(sender), per: Self.secondOpinions.period, at: now.wall)
+        let confirmed = used(
+            .confirmations, of: .rejectedSender(sender), per: Self.secondOpinionLimit.period, at: now.wall)
+        let asked = used(
+            .secondOpinions, of: .rejectedSender(sender), per: Self.secondOpinionLimit.period, at: now.wall)
         return confirmed >= asked ? .bounce : .retryLater
     }
 
@@ -61,7 +64,8 @@ extension ClientUsage {
         let key = queue.jobs[job].message
         let user = queue[key].userName
         let place =
-            provider ?? router.placeName(of: key, queue.jobs[job].recipients[0], queue.jobs[job].provider, queue)
+            provider
+            ?? router.providerOrDomainName(of: key, queue.jobs[job].recipients[0], queue.jobs[job].provider, queue)
         return user.isEmpty
             ? .clientAt(queue[key].clientName, provider: place) : .userAt(user, provider: place)
     }
@@ -70,13 +74,14 @@ extension ClientUsage {
     private mutating func countSpam(of sender: MailRule.Subject, _ reply: Reply, _ records: ClusterRecords, _ now: Now)
         -> MailRule?
     {
-        add(.spam, of: .judged(sender.key), within: [Self.secondOpinions], at: now.wall)
-        let count = used(.spam, of: .judged(sender.key), per: Self.secondOpinions.period, at: now.wall)
+        add(.spam, of: .rejectedSender(sender.key), within: [Self.secondOpinionLimit], at: now.wall)
+        let count = used(.spam, of: .rejectedSender(sender.key), per: Self.secondOpinionLimit.period, at: now.wall)
         guard count >= Self.spamRejectionsBeforeHold,
             records.value(MailRule.key(suspending: sender), at: now.wall) == nil
         else { return nil }
         return MailRule(
-            sender, .hold, by: Node.ownName, reason: "two upstreams rejected \(Int(count)) messages as spam: \(reply)",
+            sender, .hold, by: Node.systemActorName,
+            reason: "two upstreams rejected \(Int(count)) messages as spam: \(reply)",
             at: now.wall)
     }
 }

@@ -8,7 +8,7 @@ enum Verdict: Sendable {
     case deferred(Reply)
     case failed(Reply)
     /// Rejected permanently but held for an operator: during a bounce storm, or as forbidden content with `softBounce`.
-    case withheld(Reply)
+    case heldAfterRejection(Reply)
     case expired(Reply)
     /// The final dot was sent, but the upstream never replied.
     case unanswered(String)
@@ -19,29 +19,29 @@ enum Verdict: Sendable {
     /// The recipient is on the suppression list, or has unsubscribed.
     case suppressed(Reply)
     /// An operator bounced the message.
-    case givenUp(String)
+    case bouncedByOperator(String)
 }
 
 /// The verdicts of a transaction, or of a try that ended without one, before they are written to outcome frames.
 struct Settlement: Sendable {
     let message: MessageKey
-    /// The job, which ends or goes on with the recipients in `continuing`. Nil if no job is involved, as for a command.
+    /// The job, which ends or goes on with the recipients in `continuingRecipients`. Nil if no job is involved, as for a command.
     var job: JobKey?
     /// The attempt's number; 0 if there was no transaction.
     var attempt: UInt32 = 0
     var upstream = ""
     var remote = ""
     var verdicts: [(recipient: UInt32, verdict: Verdict)]
-    var continuing: [UInt32] = []
+    var continuingRecipients: [UInt32] = []
     var facts = DeliveryFacts()
     /// Whether a delay warning is due for the recipients that stay queued.
-    var isLate = false
+    var isDelayWarningDue = false
     /// Whether the upstream supports DSN, and so sends success reports itself (RFC 3461 §5.2.1).
-    var isReportedOn = false
+    var upstreamSupportsDSN = false
     /// Whether the outcome includes a bounce, a delay warning or a success report.
-    var needsNotice = false
+    var needsDeliveryReport = false
     /// False if a bounce for an earlier batch has returned the whole message, or if its content would get the bounce rejected too.
-    var mayReturnWhole = true
+    var mayReturnFullMessage = true
     /// For an operator's command, the request to respond to after the commit.
     var pendingAnswer: PendingAnswer?
 
@@ -52,18 +52,19 @@ struct Settlement: Sendable {
     static let replyLimit = 2048
     static let shortReplyLimit = 512
     /// The most bytes that a report may take in an outcome frame. The results need less than half of the remaining 128 KiB.
-    static let noticeLimit = FrameHeader.maximumBody - (128 << 10)
+    static let maximumReportBytes = FrameHeader.maximumBody - (128 << 10)
 }
 
 extension Verdict {
     var reply: Reply? {
         switch self {
-        case .delivered(let reply), .deferred(let reply), .failed(let reply), .withheld(let reply), .expired(let reply),
+        case .delivered(let reply), .deferred(let reply), .failed(let reply), .heldAfterRejection(let reply),
+            .expired(let reply),
             .stillWaiting(let reply), .suppressed(let reply):
             reply
         case .notSent(let reply, _): reply
         case .unanswered: nil
-        case .givenUp(let reason): Reply(550, 5, 0, 0, reason)
+        case .bouncedByOperator(let reason): Reply(550, 5, 0, 0, reason)
         }
     }
 
@@ -86,8 +87,8 @@ extension Verdict {
     var status: Journal.RecipientResult.Status {
         switch self {
         case .delivered: .delivered
-        case .deferred, .withheld: .deferred
-        case .failed, .givenUp, .suppressed: .failed
+        case .deferred, .heldAfterRejection: .deferred
+        case .failed, .bouncedByOperator, .suppressed: .failed
         case .expired: .expired
         case .unanswered: .unanswered
         case .notSent, .stillWaiting: .notSent

@@ -12,15 +12,15 @@ extension Settlement {
         let cause: DeliveryReport.Cause
         switch verdict {
         case .delivered:
-            guard wanted.wants(.success), !isReportedOn else { return nil }
+            guard wanted.wants(.success), !upstreamSupportsDSN else { return nil }
             return .relayed
-        case .deferred, .stillWaiting: return isLate && wanted.wants(.delay) ? .delayed : nil
+        case .deferred, .stillWaiting: return isDelayWarningDue && wanted.wants(.delay) ? .delayed : nil
         // Do not bounce for an unsubscribed recipient: list software would conclude that the address is dead.
         case .suppressed(let reply) where reply == Unsubscription.refusal: return nil
         case .failed, .suppressed: cause = .refused
         case .expired: cause = .expired
-        case .givenUp(let reason): cause = .givenUp(reason)
-        case .withheld, .unanswered, .notSent: return nil
+        case .bouncedByOperator(let reason): cause = .givenUp(reason)
+        case .heldAfterRejection, .unanswered, .notSent: return nil
         }
         return wanted.wants(.failure) ? cause : nil
     }
@@ -31,16 +31,16 @@ extension Settlement {
     }
 
     /// Whether the report returns the whole message instead of only its header (RFC 3461 §4.3, §6.2; RFC 8689 §5).
-    func returnsWhole(_ original: borrowing Message) -> Bool {
-        mayReturnWhole && original.options.returned == .whole
+    func returnsFullMessage(_ original: borrowing Message) -> Bool {
+        mayReturnFullMessage && original.options.returned == .whole
             && original.options.tls != .required
-            && original.contentCount <= UInt64(DeliveryReport.maximumWhole)
+            && original.contentByteCount <= UInt64(DeliveryReport.maximumReturnedMessageSize)
             && verdicts.contains { cause($0.verdict, $0.recipient, original)?.isFailure ?? false }
     }
 
     /// The most bytes of the original message that the report quotes.
     func quotedLimit(_ original: borrowing Message) -> Int {
-        returnsWhole(original) ? DeliveryReport.maximumWhole : DeliveryReport.maximumHeader
+        returnsFullMessage(original) ? DeliveryReport.maximumReturnedMessageSize : DeliveryReport.maximumHeader
     }
 
     /// The entries of the report on some of the verdicts; empty if no report is due.
@@ -69,7 +69,7 @@ extension Settlement {
         batch.pendingAnswer = nil
         var rest = self
         rest.verdicts = Array(verdicts[Self.recipientsPerBatch...])
-        if batch.returnsWhole(original) { rest.mayReturnWhole = false }
+        if batch.returnsFullMessage(original) { rest.mayReturnFullMessage = false }
         return (batch, rest)
     }
 }

@@ -27,8 +27,8 @@ struct TransactionFindings {
             settlement.verdicts[index].verdict = contentVerdict
         }
         settlement.verdicts += failed.map { ($0.recipient, contentVerdict) }
-        settlement.continuing = []
-        settlement.mayReturnWhole = false
+        settlement.continuingRecipients = []
+        settlement.mayReturnFullMessage = false
         failed = []
     }
 
@@ -39,7 +39,7 @@ struct TransactionFindings {
         switch action {
         case .tryAgain(let reply):
             settlement.verdicts.append((recipient, .notSent(reply, "")))
-            settlement.continuing.append(recipient)
+            settlement.continuingRecipients.append(recipient)
         case .retryLater(let reply): settlement.verdicts.append((recipient, .deferred(reply)))
         case .failOver(let reply):
             let failure = Failure(upstream: lane, reply: reply, stage: stage, cause: .permission)

@@ -31,7 +31,7 @@ struct ConnectionChoice {
     let now: Instant
 
     /// - Parameter isAhead: Whether other sites are ahead of this one with the need.
-    func decide(room: ConnectionRoom, isAhead: (SiteTurns.Need) -> Bool) -> Decision {
+    func decide(room: ConnectionCapacity, isAhead: (SiteTurns.Need) -> Bool) -> Decision {
         let suitable = candidates.filter { $0.isSuitable && sources.contains($0.session.source) }
         let isContended = room.allowed > 0 && isAhead(.firstConnection)
         let kept = suitable.filter { !isContended || now - $0.session.since < Self.timeSlice }

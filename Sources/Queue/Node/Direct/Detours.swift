@@ -11,7 +11,8 @@ extension Outbound {
     ///
     /// - Parameter mayDetour: False if some recipients already continue at the same host.
     mutating func reviewDirect(
-        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, _ results: [SMTP.RecipientResult],
+        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.ResultOrigin,
+        _ results: [SMTP.RecipientResult],
         mayDetour: Bool, _ queue: inout MessageQueue, _ router: inout Router, _ configuration: NodeConfiguration,
         _ now: Now
     ) -> [UInt32: DirectAction] {
@@ -19,7 +20,7 @@ extension Outbound {
         guard let mail = queue.jobs[key].direct else { return [:] }
         let message = queue.jobs[key].message
         let address = lanes[lane].sourceAddress(at: source.localAddress) ?? ""
-        let site = lanes[lane].sites.touch(.hosts(mail.hosts.site))
+        let site = lanes[lane].sites.markChanged(.hosts(mail.hosts.site))
         let replies = DirectReplies(results, for: assignment.recipients, of: mail, source) {
             router.classify($0, at: $1, assignment.provider, message, $2, queue, configuration)
         }
@@ -29,13 +30,13 @@ extension Outbound {
         }
         let sender = queue[message].senderKey
         if replies.hasDelivered {
-            lanes[lane].sites.network.heard(at: now.instant)
-            lanes[lane].sites[health: site].accepted(from: address, sender: sender, began: assignment.began)
+            lanes[lane].sites.network.recordResponse(at: now.instant)
+            lanes[lane].sites[health: site].recordAcceptance(from: address, sender: sender, began: assignment.began)
         } else if mayDetour, let reply = replies.throttling {
             // Without `mayDetour`, a lower connection limit has already dealt with the rejections.
             let pause = SiteHealth.BackOff(
                 cause: .throttling, reply: reply.asDeferral, remote: source.remote,
-                sender: reply.containsIPAddress ? nil : sender, since: assignment.began, last: now.instant)
+                sender: reply.containsIPAddress ? nil : sender, since: assignment.began, lastFailedAt: now.instant)
             lanes[lane].sites[health: site].backOff(address, pause)
         }
         guard replies.hasRejections else { return [:] }
@@ -65,7 +66,7 @@ extension Outbound {
         guard !results.contains(where: \.isDelivered), let first = results.first, let reply = first.reply else {
             return false
         }
-        let isUsedUp = reply.isTransient && reply.limitsSession
+        let isUsedUp = reply.isTransient && reply.mentionsSessionMessageLimit
         let isBackup = connection(id)?.direct.map { !$0.hosts.prefers($0.host) } == true
         if isUsedUp || isBackup || reply.isTransient && first.stage == .mail { retire(id, &queue, &router, &turn) }
         guard isUsedUp, results.allSatisfy({ $0.reply == reply }), !queue.jobs[key].hadStaleConnection else {

@@ -23,9 +23,9 @@ extension Outbound {
                     domain: domain, hosts: isTLSOptional ? hosts.withoutTLSPolicy : hosts,
                     validUntil: now.instant + Self.hostsValidity))
             // The lookup may have revealed the provider.
-            lanes[lane].count(-1, of: queue.jobs[key].provider)
+            lanes[lane].adjustDemand(-1, of: queue.jobs[key].provider)
             queue.jobs[key].learn(provider: router.providers.provider(of: domain))
-            lanes[lane].count(1, of: queue.jobs[key].provider)
+            lanes[lane].adjustDemand(1, of: queue.jobs[key].provider)
         }
         let job = queue.jobs[key]
         let name = job.direct.map { Sites.Name.hosts($0.hosts.site) } ?? .unresolved(domain: domain)
@@ -36,18 +36,18 @@ extension Outbound {
     func blockingConnection(_ lane: Int, _ router: Router, _ now: Now) -> (id: ConnectionID, deadline: Instant)? {
         let isNeeded =
             lanes[lane].sites.turns.isAwaited(.firstConnection)
-            || lanes[lane].pool.open > router.limits.connections(upstream: lane, at: now.instant)
+            || lanes[lane].pool.openCount > router.limits.connections(upstream: lane, at: now.instant)
         return isNeeded ? lanes[lane].sites.longestOpening : nil
     }
 
-    /// When `pumpDirect` has something to do, apart from limits.
+    /// When `dispatchDirectJobs` has something to do, apart from limits.
     func directDeadline(_ lane: Int, _ router: Router, _ now: Now) -> Instant? {
         guard router.monitor.health[lane].isUsable else { return nil }
         return lanes[lane].sites.hasChanged ? now.instant : blockingConnection(lane, router, now)?.deadline
     }
 
     func siteLimits(for domain: String, _ lane: Int, _ router: Router) -> SiteLimits {
-        SiteLimits(of: lanes[lane].upstream, at: router.providers.name(router.providers.known(domain)))
+        SiteLimits(of: lanes[lane].upstream, at: router.providers.name(router.providers.peekProvider(domain)))
     }
 
     /// The source addresses that a job may use now, best first, and a pause that rules out others.
@@ -56,7 +56,7 @@ extension Outbound {
         _ queue: borrowing MessageQueue, _ router: Router, _ now: Now
     ) -> (usable: [String], pause: SiteHealth.BackOff?) {
         let health = lanes[lane].sites[health: site]
-        if let kept = mail.detour?.keptSource { return (health.hasNextHost(at: now.instant) ? [kept] : [], nil) }
+        if let kept = mail.detour?.sourceForNextHost { return (health.hasNextHost(at: now.instant) ? [kept] : [], nil) }
         let (sender, queued) = (queue[queue.jobs[key].message].senderKey, queue.jobs[key].queued)
         return health.rank(
             permittedSources(for: key, mail, lane, queue, router, now), for: sender, queued: queued, candidates, now)
@@ -75,7 +75,7 @@ extension Outbound {
         {
             return [greylisted]
         }
-        let turn = lanes[lane].sites.opened % max(1, sources.count)
+        let turn = lanes[lane].sites.openedConnectionCount % max(1, sources.count)
         return Array(sources[turn...] + sources[..<turn])
     }
 

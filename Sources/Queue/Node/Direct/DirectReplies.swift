@@ -18,17 +18,19 @@ struct DirectReplies {
 
         var isBlock: Bool { meaning?.blocksAddress(reply, at: stage) == true }
         var isGreylisting: Bool { meaning?.replyClass == .greylisted }
-        var concernsRecipient: Bool { (meaning?.against == .recipient || reply.hasRecipientStatus) && stage != .mail }
+        var concernsRecipient: Bool {
+            (meaning?.attribution == .recipient || reply.hasRecipientStatus) && stage != .mail
+        }
 
         /// Throttling that cannot be about one recipient or domain.
         var throttlesSite: Bool {
-            meaning?.against.isThrottling == true && !concernsRecipient
+            meaning?.attribution.isThrottling == true && !concernsRecipient
                 && (stage == .mail || reply.code == 421 || reply.containsIPAddress)
         }
     }
 
     private let mail: DirectTry
-    private let source: LaneConnection.Source
+    private let source: LaneConnection.ResultOrigin
     private let rejections: [Rejection]
     private let blocks: [Rejection]
     private let delivered: Int
@@ -36,7 +38,7 @@ struct DirectReplies {
 
     init(
         _ results: [SMTP.RecipientResult], for recipients: [UInt32], of mail: DirectTry,
-        _ source: LaneConnection.Source, classify: (Reply, Stage, _ recipient: UInt32) -> Classification
+        _ source: LaneConnection.ResultOrigin, classify: (Reply, Stage, _ recipient: UInt32) -> Classification
     ) {
         self.mail = mail
         self.source = source
@@ -74,8 +76,8 @@ struct DirectReplies {
             if rejection.isGreylisting || rejection.concernsRecipient, rejection.reply.isTransient {
                 keep(rejection, stays: true)
             } else if mail.isAtNextHost, let first = mail.detour, isOverruled(rejection, by: first) {
-                keep(rejection, stays: first.staying.contains(rejection.recipient))
-            } else if rejection.meaning?.against == .access, !rejection.isBlock, !mail.hosts.prefers(source.host) {
+                keep(rejection, stays: first.recipientsWithoutFailover.contains(rejection.recipient))
+            } else if rejection.meaning?.attribution == .access, !rejection.isBlock, !mail.hosts.prefers(source.host) {
                 // A backup host denies relaying. The preferred one may be back soon.
                 keep(rejection, stays: false)
             }
@@ -98,14 +100,16 @@ struct DirectReplies {
             hasNextHost
         {
             mail.hosts = others
-            detour.keptSource = address
+            detour.sourceForNextHost = address
         } else {
             return nil
         }
         detour.remote = source.remote
         for rejection in moving {
             detour.replies[rejection.recipient] = rejection.reply
-            if rejection.isGreylisting || rejection.concernsRecipient { detour.staying.insert(rejection.recipient) }
+            if rejection.isGreylisting || rejection.concernsRecipient {
+                detour.recipientsWithoutFailover.insert(rejection.recipient)
+            }
             actions[rejection.recipient] = .tryAgain(rejection.reply)
         }
         mail.detour = detour
@@ -115,9 +119,9 @@ struct DirectReplies {
     /// Whether the first host's deferral counts for more than this reply of the next. Backup hosts are often outdated, and
     /// deny relaying or lack new mailboxes.
     private func isOverruled(_ rejection: Rejection, by first: DirectTry.Detour) -> Bool {
-        let against = rejection.meaning?.against
+        let against = rejection.meaning?.attribution
         if rejection.reply.isPermanent, against == .forbidden { return false }
-        if first.staying.contains(rejection.recipient) { return true }
+        if first.recipientsWithoutFailover.contains(rejection.recipient) { return true }
         return rejection.reply.isPermanent && against != .recipient && against != .message
     }
 

@@ -28,7 +28,7 @@ extension Outbound {
             } == true
         }
         let target = DirectTarget(
-            domain: mail.domain, hosts: hasBestHost ? mail.hosts.best : mail.hosts,
+            domain: mail.domain, hosts: hasBestHost ? mail.hosts.mostPreferred : mail.hosts,
             sources: sources.filter { !$0.isEmpty })
         let id = open(lane, to: target, job: key, queue, &router, &turn)
         connections[id.key].direct = DirectSession(
@@ -42,7 +42,7 @@ extension Outbound {
         _ id: ConnectionID, _ facts: ConnectionFacts, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) {
         let lane = connections[id.key].lane
-        lanes[lane].sites.network.heard(at: now.instant)
+        lanes[lane].sites.network.recordResponse(at: now.instant)
         guard let session = connections[id.key].direct else { return }
         markReady(id, session, facts, messageLimit: siteLimits(for: session.domain, lane, router).messages, now)
         if let next = lanes[lane].sites.first(at: session.site, isAtNextHost: session.isAtNextHost),
@@ -76,7 +76,7 @@ extension Outbound {
             router.classify($0, at: .greeting, job.provider, job.message, job.recipients[0], queue, configuration)
         }
         let cause = SiteHealth.BackOff.Cause(failure.refusal, meaning)
-        let isCrowded = meaning?.against == .concurrency
+        let isCrowded = meaning?.attribution == .concurrency
         let candidates = candidates(for: key, mail, at: site, lane, queue, router, now)
         let others = candidates.filter { $0.session.source == source }
         let hasTwin = others.contains { $0.session.isAtNextHost == session.isAtNextHost }
@@ -89,11 +89,12 @@ extension Outbound {
             lanes[lane].sites[health: site].failedAtNextHost(at: now.instant)
             return end(mayFailOver: true)
         }
-        if now.instant - session.since >= Sites.patience { lanes[lane].sites[health: site].markSlow() }
+        if now.instant - session.since >= Sites.slowConnectThreshold { lanes[lane].sites[health: site].markSlow() }
         let failures = lanes[lane].sites[health: site].backOff(
             source,
             SiteHealth.BackOff(
-                cause: cause, reply: failure.reply, remote: failure.remote, since: session.since, last: now.instant))
+                cause: cause, reply: failure.reply, remote: failure.remote, since: session.since,
+                lastFailedAt: now.instant))
         if isCrowded, failures <= Self.concurrencyRetries {
             enterSite(key, lane, atHead: true, &queue, &router, now)
             return nil
@@ -130,8 +131,8 @@ extension Outbound {
         _ random: inout SeededRandom, _ turn: inout Turn
     ) {
         let down =
-            router.mask(route: queue.jobs[key].route, isNullSender: false) & router.monitor.direct
-            & ~(router.monitor.usable | router.monitor.off)
+            router.mask(route: queue.jobs[key].route, isNullSender: false) & router.monitor.directUpstreams
+            & ~(router.monitor.usableUpstreams | router.monitor.disabledUpstreams)
         for lane in lanes.indices where down.has(upstream: lane) {
             let domain = queue.domain(of: key)
             if lanes[lane].sites.network.requestProbe(domain) {
@@ -146,12 +147,12 @@ extension Outbound {
         _ state: NodeStatus.State, _ random: inout SeededRandom, _ turn: inout Turn
     ) {
         let share = max(1, router.limits.connections(upstream: lane, at: turn.now.instant))
-        guard state == .serving, lanes[lane].pool.open < share else {
+        guard state == .serving, lanes[lane].pool.openCount < share else {
             return lanes[lane].sites.network.abandonProbe(of: domain)
         }
         let sources = lanes[lane].upstream.sourceAddresses.shuffled(using: &random)
         let id = open(lane, to: DirectTarget(domain: domain, hosts: nil, sources: sources), queue, &router, &turn)
-        connections[id.key].probed = domain
+        connections[id.key].probedDomain = domain
     }
 }
 
@@ -160,7 +161,7 @@ extension SiteHealth.BackOff.Cause {
     fileprivate init(_ refusal: Reply?, _ meaning: Classification?) {
         switch (refusal, meaning) {
         case (_, let meaning?) where meaning.replyClass == .greylisted: self = .greylisting
-        case (_, let meaning?) where meaning.against.isThrottling: self = .throttling
+        case (_, let meaning?) where meaning.attribution.isThrottling: self = .throttling
         case (let reply?, let meaning?) where meaning.blocksAddress(reply, at: .greeting): self = .block
         default: self = .noSession
         }

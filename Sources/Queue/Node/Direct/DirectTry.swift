@@ -9,11 +9,11 @@ struct DirectTry: Sendable {
         var remote = ""
         var replies: [UInt32: Reply] = [:]
         /// The recipients that no other upstream should get: greylisted ones, and those with a full mailbox.
-        var staying: Set<UInt32> = []
+        var recipientsWithoutFailover: Set<UInt32> = []
         /// The source address that was blocked.
         var blockedSource: String?
         /// Set once the job has moved to the next MX host, which it tries from the same source address.
-        var keptSource: String?
+        var sourceForNextHost: String?
     }
 
     let domain: String
@@ -22,7 +22,7 @@ struct DirectTry: Sendable {
     let validUntil: Instant
     var detour: Detour?
 
-    var isAtNextHost: Bool { detour?.keptSource != nil }
+    var isAtNextHost: Bool { detour?.sourceForNextHost != nil }
 }
 
 /// What decides which mail a direct connection may carry.
@@ -39,7 +39,7 @@ struct DirectSession: Sendable {
     /// The entry of `sourceAddresses`; empty for the system's choice.
     var source: String
     var host = ""
-    var proof = HostProof.nothing
+    var proof = HostTLSVerification.nothing
 
     /// Whether a connection opened for this mail would be no better.
     ///
@@ -51,11 +51,15 @@ struct DirectSession: Sendable {
         guard wanted.prefers(host) || wanted.tiers == hosts.tiers && now - since < Self.backupLifetime else {
             return false
         }
-        if mail.domain == domain, wanted.isSigned == hosts.isSigned, wanted.permitted == hosts.permitted { return true }
+        if mail.domain == domain, wanted.isDNSSECValidated == hosts.isDNSSECValidated,
+            wanted.hostsPermittedByMTASTS == hosts.hostsPermittedByMTASTS
+        {
+            return true
+        }
         // Only a signed domain's connection has looked for TLSA records.
-        guard !requiresTLS, hosts.isSigned || !wanted.isSigned else { return false }
-        if wanted.isSigned, proof == .dane || proof == .daneForDomain { return proof == .dane }
-        guard let permitted = wanted.permitted else { return !verifiesAll || proof == .authority }
+        guard !requiresTLS, hosts.isDNSSECValidated || !wanted.isDNSSECValidated else { return false }
+        if wanted.isDNSSECValidated, proof == .dane || proof == .daneForDomain { return proof == .dane }
+        guard let permitted = wanted.hostsPermittedByMTASTS else { return !verifiesAll || proof == .authority }
         return proof == .authority && permitted.contains(host)
     }
 }

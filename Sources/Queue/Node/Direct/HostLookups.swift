@@ -9,26 +9,26 @@ struct HostLookups: Sendable {
 
     private var cache: [String: (hosts: MailHosts, until: Instant)] = [:]
     private var order = Deque<(domain: String, until: Instant)>()
-    private var wanted = PriorityQueue<String>()
-    private var running = 0
+    private var pendingDomains = PriorityQueue<String>()
+    private var runningCount = 0
 
     func hosts(of domain: String, at now: Instant) -> MailHosts? {
         cache[domain].flatMap { now < $0.until ? $0.hosts : nil }
     }
 
     mutating func request(_ domain: String, for key: FairKey, priority: Int8) {
-        _ = wanted.append(domain, for: key, priority: priority)
+        _ = pendingDomains.append(domain, for: key, priority: priority)
     }
 
-    /// The next domain to look up. The lookup counts as running until `finished`.
+    /// The next domain to look up. The lookup counts as running until `recordResult`.
     mutating func start() -> String? {
-        guard running < Self.maximumRunning, let domain = wanted.popFirst() else { return nil }
-        running += 1
+        guard runningCount < Self.maximumRunning, let domain = pendingDomains.popFirst() else { return nil }
+        runningCount += 1
         return domain
     }
 
-    mutating func finished(_ domain: String, _ result: Result<MailHosts, DomainFailure>, at now: Instant) {
-        running -= 1
+    mutating func recordResult(_ domain: String, _ result: Result<MailHosts, DomainFailure>, at now: Instant) {
+        runningCount -= 1
         guard case .success(let hosts) = result else { return }
         let until = now + min(max(hosts.timeToLive, Self.lifetimes.lowerBound), Self.lifetimes.upperBound)
         cache[domain] = (hosts, until)

@@ -7,9 +7,9 @@ package struct MailHosts: Hashable, Sendable {
     /// The domain has no MX record, and is its own host (RFC 5321 §5.1).
     package var isImplicit = false
     /// DNSSEC validated the MX records or their absence, so DANE applies (RFC 7672 §2.2.1).
-    package var isSigned = false
+    package var isDNSSECValidated = false
     /// With an enforced MTA-STS policy, the hosts that it lists.
-    package var permitted: [String]?
+    package var hostsPermittedByMTASTS: [String]?
     package var timeToLive = Duration.minutes(5)
 
     package init(_ tiers: [[String]]) {
@@ -22,9 +22,9 @@ package struct MailHosts: Hashable, Sendable {
     func prefers(_ host: String) -> Bool { tiers.first?.contains(host) == true }
 
     /// Only the most preferred hosts, unless a policy may rule those out.
-    var best: MailHosts {
+    var mostPreferred: MailHosts {
         var best = self
-        if permitted?.contains(where: prefers) != false { best.tiers = Array(tiers.prefix(1)) }
+        if hostsPermittedByMTASTS?.contains(where: prefers) != false { best.tiers = Array(tiers.prefix(1)) }
         return best
     }
 
@@ -38,8 +38,8 @@ package struct MailHosts: Hashable, Sendable {
     /// For mail with `TLS-Required: No` (RFC 8689 §5).
     var withoutTLSPolicy: MailHosts {
         var plain = self
-        plain.isSigned = false
-        plain.permitted = nil
+        plain.isDNSSECValidated = false
+        plain.hostsPermittedByMTASTS = nil
         return plain
     }
 }
@@ -55,7 +55,7 @@ package struct DirectTarget: Hashable, Sendable {
 }
 
 /// The TLS policy that an MX host has met.
-package enum HostProof: Hashable, Sendable {
+package enum HostTLSVerification: Hashable, Sendable {
     case nothing
     /// A certificate authority vouches for the host's name.
     case authority

@@ -7,7 +7,7 @@ internal import SMTP
 /// A job waits at its site (`Sites`) until a connection and the limits are both ready for it. So the backlog of a slow site holds
 /// nothing that other sites need.
 extension Node {
-    private enum Step {
+    private enum JobStartResult {
         case started, removed
         case blocked(SiteTurns.Need?, until: Instant? = nil)
     }
@@ -24,15 +24,15 @@ extension Node {
             recordSilence(of: domain, domain: domain, failure, since: now.instant, lane)
         case .failure: break
         }
-        pump(lane)
+        dispatchJobs(lane)
     }
 
     // MARK: Starting jobs
 
     /// - Parameter allowed: How many connections this node may have; 0 while it may open none.
-    mutating func pumpDirect(_ lane: Int, allowed: Int) {
-        guard !outbound.lanes[lane].sites.isPumping else { return }
-        outbound.lanes[lane].sites.beginPumping()
+    mutating func dispatchDirectJobs(_ lane: Int, allowed: Int) {
+        guard !outbound.lanes[lane].sites.isDispatching else { return }
+        outbound.lanes[lane].sites.beginDispatching()
         // Make all limits due together. Otherwise the line whose wait happens to end first would get every token.
         if let next = outbound.lanes[lane].nextLimitCheck(), next <= now.instant {
             outbound.lanes[lane].recheckLimits(at: now.instant)
@@ -40,9 +40,9 @@ extension Node {
         while !outbound.lanes[lane].isPaused {
             let room = outbound.lanes[lane].room(allowed: allowed)
             if let site = outbound.lanes[lane].sites.nextChanged() {
-                serve(site, lane, allowed: allowed, hasTurn: false)
+                startSiteJobs(site, lane, allowed: allowed, hasTurn: false)
             } else if let site = outbound.lanes[lane].sites.turns.next(room: room, at: now.instant) {
-                serve(site, lane, allowed: allowed, hasTurn: true)
+                startSiteJobs(site, lane, allowed: allowed, hasTurn: true)
             } else if let (id, deadline) = outbound.blockingConnection(lane, router, now), deadline <= now.instant,
                 let site = outbound.connections[id.key].direct?.site
             {
@@ -55,20 +55,20 @@ extension Node {
         while let domain = outbound.lanes[lane].sites.lookups.start() {
             turn.emit(.findHosts(upstream: outbound.lanes[lane].upstream.name, domain: domain))
         }
-        outbound.lanes[lane].sites.endPumping()
+        outbound.lanes[lane].sites.endDispatching()
     }
 
     /// Starts a site's jobs until one must wait. With `hasTurn`, the first of them goes ahead of other sites.
-    private mutating func serve(_ site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool) {
+    private mutating func startSiteJobs(_ site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool) {
         var hasTurn = hasTurn
         var isWaiting = false
         for isAtNextHost in [true, false] {
             jobs: while let key = outbound.lanes[lane].sites.first(at: site, isAtNextHost: isAtNextHost) {
-                guard !outbound.lanes[lane].isPaused else { return outbound.lanes[lane].sites.touch(site) }
-                switch step(key, at: site, lane, allowed: allowed, hasTurn: hasTurn) {
+                guard !outbound.lanes[lane].isPaused else { return outbound.lanes[lane].sites.markChanged(site) }
+                switch tryStartJob(key, at: site, lane, allowed: allowed, hasTurn: hasTurn) {
                 case .removed: outbound.lanes[lane].countWithdrawn()
                 case .started:
-                    if hasTurn { outbound.lanes[lane].sites.turns.used(by: site) }
+                    if hasTurn { outbound.lanes[lane].sites.turns.recordTurnUsed(by: site) }
                     hasTurn = false
                 case .blocked(let need, let until):
                     if let need {
@@ -85,7 +85,9 @@ extension Node {
     }
 
     /// Handles the first job of a site.
-    private mutating func step(_ key: JobKey, at site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool) -> Step {
+    private mutating func tryStartJob(_ key: JobKey, at site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool)
+        -> JobStartResult
+    {
         guard let mail = queue.jobs[key].direct else { return applyLookup(to: key, at: site, lane) }
         func dequeue() { outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: mail.isAtNextHost) }
         if withdrawIfUnsendable(key, lane) || outbound.withdrawIfQuotaExhausted(key, lane, &queue, &router, &waits, now)
@@ -103,7 +105,7 @@ extension Node {
         let sources = outbound.sources(for: key, mail, at: site, lane, candidates, queue, router, now)
         guard !sources.usable.isEmpty else {
             dequeue()
-            divert(key, lane, during: sources.pause)
+            postponeOrFailOver(key, lane, during: sources.pause)
             return .removed
         }
         let choice = ConnectionChoice(
@@ -117,7 +119,7 @@ extension Node {
             !hasTurn && outbound.lanes[lane].sites.turns.isAwaited($0)
         }
         if case .wait(let need) = decision { return .blocked(need) }
-        let limit = SiteTurns.Need.limit(outbound.lanes[lane].pacedQueue(key, &queue, &router))
+        let limit = SiteTurns.Need.limit(outbound.lanes[lane].pacedQueueProvider(key, &queue, &router))
         if !hasTurn, outbound.lanes[lane].sites.turns.isAwaited(limit) { return .blocked(limit) }
         if case .wait(let until) = outbound.lanes[lane].reserve(key, &queue, &router, now) {
             return .blocked(limit, until: until)
@@ -127,7 +129,7 @@ extension Node {
         return .started
     }
 
-    private mutating func applyLookup(to key: JobKey, at site: SiteKey, _ lane: Int) -> Step {
+    private mutating func applyLookup(to key: JobKey, at site: SiteKey, _ lane: Int) -> JobStartResult {
         guard let result = outbound.lanes[lane].sites.lookup(of: site) else { return .blocked(nil) }
         outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: false)
         switch result {
@@ -150,7 +152,7 @@ extension Node {
             assignJob(to: id, reserved: key)
         case .open(let sources, let replaced):
             if let replaced { outbound.close(replaced, &queue, &router, &turn) }
-            while outbound.lanes[lane].pool.open >= allowed, let unused = outbound.lanes[lane].pool.idle.first {
+            while outbound.lanes[lane].pool.openCount >= allowed, let unused = outbound.lanes[lane].pool.idle.first {
                 outbound.close(unused, &queue, &router, &turn)
             }
             outbound.openSession(for: key, mail, at: site, lane, from: sources, &queue, &router, &turn)

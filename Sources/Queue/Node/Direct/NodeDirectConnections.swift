@@ -7,7 +7,8 @@ extension Node {
 
     /// Handles the failure to get a session with any host.
     mutating func domainFailed(_ id: ConnectionID, _ failure: DomainFailure) {
-        guard let connection = outbound.connection(id), let domain = connection.direct?.domain ?? connection.probed
+        guard let connection = outbound.connection(id),
+            let domain = connection.direct?.domain ?? connection.probedDomain
         else { return }
         let lane = connection.lane
         let job = outbound.lanes[lane].takeReserved(id)
@@ -27,25 +28,25 @@ extension Node {
             let site = connection.direct?.hosts.site
             recordSilence(of: site, domain: domain, failure, since: connection.idleSince, lane)
         } else {
-            outbound.lanes[lane].sites.network.heard(at: now.instant)
+            outbound.lanes[lane].sites.network.recordResponse(at: now.instant)
             if router.monitor.health[lane].condition != .up,
                 router.monitor.record(.connected(connect: nil, greeting: nil), of: lane, at: now.instant) == .cameUp
             {
                 upstreamRecovered(lane)
             }
         }
-        pump(lane)
+        dispatchJobs(lane)
     }
 
     // MARK: Jobs without a connection
 
     /// Handles a job that can use no source address now. It waits out the pause, unless that lasts and another upstream is usable.
-    mutating func divert(_ key: JobKey, _ lane: Int, during pause: SiteHealth.BackOff?) {
+    mutating func postponeOrFailOver(_ key: JobKey, _ lane: Int, during pause: SiteHealth.BackOff?) {
         guard let pause else {
             let reply = Reply(451, 4, 4, 1, "No other MX host or source address is usable")
             return endWithoutSession(key, lane, reply, remote: "", mayFailOver: true)
         }
-        let lasts = pause.cause == .block || pause.last - pause.since >= router.settings.targetDelay / 5
+        let lasts = pause.cause == .block || pause.lastFailedAt - pause.since >= router.settings.targetDelay / 5
         let mayFailOver = pause.cause != .greylisting
         let hasHistory = queue.jobs[key].tried != 0 || queue.jobs[key].direct?.detour != nil
         if hasHistory || lasts && mayFailOver && router.hasOtherUpstream(for: key, than: lane, queue, now) {
@@ -68,7 +69,7 @@ extension Node {
         var failed: [FailedRecipient] = []
         for recipient in job.recipients {
             let reply = detour?.replies[recipient] ?? reply
-            if hasAlternative, detour?.staying.contains(recipient) != true {
+            if hasAlternative, detour?.recipientsWithoutFailover.contains(recipient) != true {
                 let failure = Failure(upstream: lane, reply: reply, stage: .connect, cause: .permission)
                 failed.append(FailedRecipient(recipient: recipient, failure: failure))
             } else {
@@ -78,7 +79,7 @@ extension Node {
         let failsOver = !failed.isEmpty && failOver(failed, of: key, &settlement)
         if failsOver, let mail = job.direct {
             router.monitor.record(.diverted(router.receiver(of: key, mail, queue)), of: lane, at: now.instant)
-        } else if detour?.staying.isEmpty != false {
+        } else if detour?.recipientsWithoutFailover.isEmpty != false {
             let address = queue[job.message].recipients[Int(job.recipients[0])].address
             let deferral = detour?.replies[job.recipients[0]] ?? (reply.isTransient ? reply : nil)
             waits.recordDomainResult(address, deferral: deferral, key, &queue, &router, configuration, &random, now)
@@ -96,7 +97,7 @@ extension Node {
             outbound.probe(lane, at: witness, queue, &router, state, &random, &turn)
         }
         guard finding == .outage || site == nil && router.monitor.health[lane].condition != .up else { return }
-        takeDown(
+        markUpstreamDown(
             lane, "several domains in a row did not respond, most recently \(domain): \(failure.reply)",
             stage: .connect, isAccess: false)
     }

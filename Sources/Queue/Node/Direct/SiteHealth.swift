@@ -14,18 +14,20 @@ struct SiteHealth: Sendable {
         var sender: UInt64?
         /// When the first of the failed attempts began, and when the last one failed.
         var since: Instant
-        var last: Instant
+        var lastFailedAt: Instant
         var failures = 1
 
         var length: Duration { min(.seconds(1 << min(failures - 1, 5)), .seconds(30)) }
-        var until: Instant { last + length }
+        var until: Instant { lastFailedAt + length }
 
         /// Whether other addresses should go first. The longer a failure took, the more another would cost.
-        func castsDoubt(at now: Instant) -> Bool { now - last < max(length, last - since) * 20 }
+        func deprioritizesSource(at now: Instant) -> Bool {
+            now - lastFailedAt < max(length, lastFailedAt - since) * 20
+        }
     }
 
     /// How long failures are remembered.
-    static let memory = Duration.minutes(10)
+    static let failureRetention = Duration.minutes(10)
     private static let limitLifetime = Duration.minutes(1)
 
     private var backOffs: [String: BackOff] = [:]
@@ -34,10 +36,11 @@ struct SiteHealth: Sendable {
     /// The site has kept a connection waiting, and none has become ready since.
     private(set) var isSlow = false
     /// The recipient count of the last transaction that the site rejected for having too many.
-    private(set) var refusedCount = Int.max
+    private(set) var refusedRecipientCount = Int.max
 
-    var isOrdinary: Bool {
-        backOffs.isEmpty && connectionLimits.isEmpty && nextHostFailed == nil && !isSlow && refusedCount == .max
+    var hasNoRestrictions: Bool {
+        backOffs.isEmpty && connectionLimits.isEmpty && nextHostFailed == nil && !isSlow
+            && refusedRecipientCount == .max
     }
 
     // MARK: Results
@@ -47,9 +50,9 @@ struct SiteHealth: Sendable {
     mutating func backOff(_ source: String, _ failure: BackOff) -> Int {
         var pause = failure
         pause.reply = failure.reply.shortened
-        if let earlier = lastFailure(of: source, at: failure.last) {
+        if let earlier = lastFailure(of: source, at: failure.lastFailedAt) {
             // Attempts that ran at the same time count once.
-            pause.failures = earlier.failures + (failure.since > earlier.last ? 1 : 0)
+            pause.failures = earlier.failures + (failure.since > earlier.lastFailedAt ? 1 : 0)
             pause.since = earlier.since
             if earlier.sender != failure.sender { pause.sender = nil }
         }
@@ -62,8 +65,10 @@ struct SiteHealth: Sendable {
         if backOffs[source]?.cause != .throttling { backOffs[source] = nil }
     }
 
-    mutating func accepted(from source: String, sender: UInt64, began: Instant) {
-        guard let pause = backOffs[source], began >= pause.last, pause.sender ?? sender == sender else { return }
+    mutating func recordAcceptance(from source: String, sender: UInt64, began: Instant) {
+        guard let pause = backOffs[source], began >= pause.lastFailedAt, pause.sender ?? sender == sender else {
+            return
+        }
         backOffs[source] = nil
     }
 
@@ -76,13 +81,13 @@ struct SiteHealth: Sendable {
     // MARK: Queries
 
     func lastFailure(of source: String, at now: Instant) -> BackOff? {
-        backOffs[source].flatMap { now - $0.last < Self.memory ? $0 : nil }
+        backOffs[source].flatMap { now - $0.lastFailedAt < Self.failureRetention ? $0 : nil }
     }
 
     /// The pause that keeps a job from using this address. A failed connection counts for all jobs that were waiting for it.
     func pause(of source: String, for sender: UInt64, queued: Instant, at now: Instant) -> BackOff? {
         guard let pause = backOffs[source], pause.sender ?? sender == sender else { return nil }
-        return now < pause.until || pause.cause != .throttling && queued <= pause.last ? pause : nil
+        return now < pause.until || pause.cause != .throttling && queued <= pause.lastFailedAt ? pause : nil
     }
 
     func connectionLimit(of source: String, at now: Instant) -> Int {
@@ -90,31 +95,31 @@ struct SiteHealth: Sendable {
     }
 
     /// False while the other hosts are known to be dead, as backup MX hosts often are.
-    func hasNextHost(at now: Instant) -> Bool { nextHostFailed.map { now - $0 >= Self.memory } ?? true }
+    func hasNextHost(at now: Instant) -> Bool { nextHostFailed.map { now - $0 >= Self.failureRetention } ?? true }
 
     /// The source addresses that a job may use now, best first, and a pause that rules out others.
     func rank(
         _ sources: [String], for sender: UInt64, queued: Instant, _ candidates: [ConnectionChoice.Candidate], _ now: Now
     ) -> (usable: [String], pause: BackOff?) {
         let isDead = candidates.allSatisfy { $0.state == .opening }
-        let isHanging = isDead && candidates.contains { now.instant - $0.session.since >= Sites.patience }
+        let isHanging = isDead && candidates.contains { now.instant - $0.session.since >= Sites.slowConnectThreshold }
         var (sound, doubtful, pauses): ([String], [String], [SiteHealth.BackOff]) = ([], [], [])
         for source in sources {
             let failure = lastFailure(of: source, at: now.instant)
             let pause = pause(of: source, for: sender, queued: queued, at: now.instant)
             if let pause = pause ?? (isHanging && failure?.cause == .noSession ? failure : nil) {
                 pauses.append(pause)
-            } else if failure?.castsDoubt(at: now.instant) != true {
+            } else if failure?.deprioritizesSource(at: now.instant) != true {
                 sound.append(source)
             } else {
                 doubtful.append(source)
             }
         }
         // A job waits for two addresses at most, since each may take a whole timeout.
-        let isExhausted = isDead && pauses.count { $0.cause != .throttling && $0.last >= queued } >= 2
+        let isExhausted = isDead && pauses.count { $0.cause != .throttling && $0.lastFailedAt >= queued } >= 2
         return (isExhausted ? [] : sound + doubtful, pauses.first { !$0.remote.isEmpty } ?? pauses.first)
     }
 
     mutating func markSlow() { isSlow = true }
-    mutating func recordTooManyRecipients(_ count: Int) { refusedCount = count }
+    mutating func recordTooManyRecipients(_ count: Int) { refusedRecipientCount = count }
 }

@@ -28,74 +28,78 @@ struct SiteTurns: Sendable {
     }
 
     /// Turns of sites that no longer have this need are skipped when they come up.
-    private struct Line: Sendable {
+    private struct WaitQueue: Sendable {
         let need: Need
         var turns = PriorityQueue<Turn>()
         var members: Set<Turn> = []
-        var sites = 0
+        var siteCount = 0
         /// When the limits are checked again.
-        var until = Instant(nanoseconds: 0)
+        var nextCheckAt = Instant(nanoseconds: 0)
     }
 
     /// The most recently served is last.
-    private var lines: [Line] = []
+    private var waitQueues: [WaitQueue] = []
     private var needs: [SiteKey: Need] = [:]
-    private var served = 0
+    private var rotationCount = 0
 
     func need(of site: SiteKey) -> Need? { needs[site] }
-    func isAwaited(_ need: Need) -> Bool { lines.contains { $0.need == need } }
-    var nextLimitCheck: Instant? { lines.lazy.filter(\.need.isLimit).map(\.until).min() }
+    func isAwaited(_ need: Need) -> Bool { waitQueues.contains { $0.need == need } }
+    var nextLimitCheck: Instant? { waitQueues.lazy.filter(\.need.isLimit).map(\.nextCheckAt).min() }
 
     /// - Parameter until: Set if the limits have just refused this turn, which then stays first.
     mutating func wait(_ turn: Turn, for need: Need, until: Instant? = nil) {
         let isNew = needs[turn.site] != need
         if isNew { endWait(of: turn.site) }
-        if !isAwaited(need) { lines.insert(Line(need: need), at: 0) }
-        guard let index = lines.firstIndex(where: { $0.need == need }) else { return }
+        if !isAwaited(need) { waitQueues.insert(WaitQueue(need: need), at: 0) }
+        guard let index = waitQueues.firstIndex(where: { $0.need == need }) else { return }
         needs[turn.site] = need
-        if isNew { lines[index].sites += 1 }
-        if let until { lines[index].until = until }
-        guard lines[index].members.insert(turn).inserted || until != nil else { return }
+        if isNew { waitQueues[index].siteCount += 1 }
+        if let until { waitQueues[index].nextCheckAt = until }
+        guard waitQueues[index].members.insert(turn).inserted || until != nil else { return }
         if until == nil {
-            _ = lines[index].turns.append(turn, for: turn.key, priority: turn.priority)
+            _ = waitQueues[index].turns.append(turn, for: turn.key, priority: turn.priority)
         } else {
-            _ = lines[index].turns.prepend(turn, priority: turn.priority)
+            _ = waitQueues[index].turns.prepend(turn, priority: turn.priority)
         }
     }
 
     mutating func endWait(of site: SiteKey) {
-        guard let need = needs.removeValue(forKey: site), let index = lines.firstIndex(where: { $0.need == need })
+        guard let need = needs.removeValue(forKey: site), let index = waitQueues.firstIndex(where: { $0.need == need })
         else { return }
-        lines[index].sites -= 1
-        if lines[index].sites == 0 { lines.remove(at: index) }
+        waitQueues[index].siteCount -= 1
+        if waitQueues[index].siteCount == 0 { waitQueues.remove(at: index) }
     }
 
     /// Removes the next turn whose need can be met. Nine times out of ten, a line with a higher priority goes first.
-    mutating func next(room: ConnectionRoom, at now: Instant) -> SiteKey? {
+    mutating func next(room: ConnectionCapacity, at now: Instant) -> SiteKey? {
         while true {
-            let due = lines.indices.filter {
-                !lines[$0].turns.isEmpty && lines[$0].until <= now && room.allows(lines[$0].need)
+            let due = waitQueues.indices.filter {
+                !waitQueues[$0].turns.isEmpty && waitQueues[$0].nextCheckAt <= now && room.allows(waitQueues[$0].need)
             }
-            let chosen = served == 9 ? due.first : due.max { lines[$0].turns.highest < lines[$1].turns.highest }
-            guard let index = chosen, let turn = lines[index].turns.popFirst() else { return nil }
-            lines[index].members.remove(turn)
-            if needs[turn.site] == lines[index].need { return turn.site }
+            let chosen =
+                rotationCount == 9
+                ? due.first : due.max { waitQueues[$0].turns.highestPriority < waitQueues[$1].turns.highestPriority }
+            guard let index = chosen, let turn = waitQueues[index].turns.popFirst() else { return nil }
+            waitQueues[index].members.remove(turn)
+            if needs[turn.site] == waitQueues[index].need { return turn.site }
         }
     }
 
     /// Moves the site's line to the end of the round, after the site has used its turn.
-    mutating func used(by site: SiteKey) {
-        served = (served + 1) % 10
-        if let index = lines.firstIndex(where: { $0.need == needs[site] }) { lines.append(lines.remove(at: index)) }
+    mutating func recordTurnUsed(by site: SiteKey) {
+        rotationCount = (rotationCount + 1) % 10
+        if let index = waitQueues.firstIndex(where: { $0.need == needs[site] }) {
+            waitQueues.append(waitQueues.remove(at: index))
+        }
     }
 
     mutating func recheckLimits(at now: Instant) {
-        for index in lines.indices { lines[index].until = now }
+        for index in waitQueues.indices { waitQueues[index].nextCheckAt = now }
     }
 }
 
 /// Divides an upstream's connections so that neither busy nor slow sites can take them all.
-struct ConnectionRoom {
+struct ConnectionCapacity {
     let allowed: Int
     /// The connections that are not idle, and those of them that wait for a slow site's greeting.
     let busy: Int

@@ -8,7 +8,7 @@ typealias SiteKey = SlabKey
 /// failure.
 struct Sites: Sendable {
     /// A job's position.
-    struct Place: Hashable, Sendable {
+    struct JobPosition: Hashable, Sendable {
         let site: SiteKey
         fileprivate let handle: PriorityQueue<JobKey>.Handle
         fileprivate let isAtNextHost: Bool
@@ -27,31 +27,31 @@ struct Sites: Sendable {
         var lookup: Result<MailHosts, DomainFailure>?
         var isResolving = false
         var isChanged = false
-        var isRemembered = false
+        var isRetainedWhileIdle = false
         var lastUsed = Instant(nanoseconds: 0)
 
         var isIdle: Bool { jobs.isEmpty && jobsAtNextHost.isEmpty && connections.isEmpty && !isResolving && !isChanged }
     }
 
     /// A connection that is not ready after this time makes way for a site that waits.
-    static let patience = Duration.seconds(2)
-    private static let maximumRemembered = 20_000
+    static let slowConnectThreshold = Duration.seconds(2)
+    private static let maximumRetainedIdleSites = 20_000
 
     var turns = SiteTurns()
     var lookups = HostLookups()
     var network = NetworkWatch()
-    /// Set during `Node.pumpDirect`, which its own effects may call again.
-    private(set) var isPumping = false
+    /// Set during `Node.dispatchDirectJobs`, which its own effects may call again.
+    private(set) var isDispatching = false
     private(set) var jobCount = 0
     /// Counts opened connections, to rotate the source addresses.
-    private(set) var opened = 0
+    private(set) var openedConnectionCount = 0
 
     private var sites = Slab<Site>()
     private var index: [Name: SiteKey] = [:]
     /// The sites that may be able to do something.
     private var changed = Deque<SiteKey>()
     /// The idle sites that are kept for their health.
-    private var remembered = Deque<SiteKey>()
+    private var retainedIdleSites = Deque<SiteKey>()
     /// The connections that are not ready yet, oldest first, and apart from them those to slow sites.
     private var opening: [(id: ConnectionID, since: Instant)] = []
     private var openingSlowly: Set<ConnectionID> = []
@@ -59,14 +59,14 @@ struct Sites: Sendable {
     private var generation = 0
 
     /// Finds or adds a site, and marks it as changed.
-    mutating func touch(_ name: Name) -> SiteKey {
+    mutating func markChanged(_ name: Name) -> SiteKey {
         let key = index[name] ?? sites.insert(Site(name: name))
         index[name] = key
-        touch(key)
+        markChanged(key)
         return key
     }
 
-    mutating func touch(_ key: SiteKey) {
+    mutating func markChanged(_ key: SiteKey) {
         guard sites.contains(key), !sites[key].isChanged else { return }
         sites[key].isChanged = true
         changed.append(key)
@@ -97,8 +97,8 @@ struct Sites: Sendable {
     // MARK: Jobs
 
     /// Queues a job. One that has begun goes to the head.
-    mutating func append(_ key: JobKey, _ job: Job, to name: Name, atHead: Bool) -> Place {
-        let site = touch(name)
+    mutating func append(_ key: JobKey, _ job: Job, to name: Name, atHead: Bool) -> JobPosition {
+        let site = markChanged(name)
         if case .unresolved(let domain) = name, sites[site].lookup == nil, !sites[site].isResolving {
             sites[site].isResolving = true
             lookups.request(domain, for: job.fairKey, priority: job.priority)
@@ -110,7 +110,7 @@ struct Sites: Sendable {
         let handle = withJobs(of: site, isAtNextHost) {
             atHead ? $0.prepend(key, priority: job.priority) : $0.append(key, for: job.fairKey, priority: job.priority)
         }
-        return Place(site: site, handle: handle, isAtNextHost: isAtNextHost)
+        return JobPosition(site: site, handle: handle, isAtNextHost: isAtNextHost)
     }
 
     func first(at site: SiteKey, isAtNextHost: Bool) -> JobKey? {
@@ -121,12 +121,12 @@ struct Sites: Sendable {
         if withJobs(of: site, isAtNextHost, { $0.popFirst() }) != nil { jobCount -= 1 }
     }
 
-    mutating func remove(at place: Place) {
+    mutating func remove(at place: JobPosition) {
         guard sites.contains(place.site),
             withJobs(of: place.site, place.isAtNextHost, { $0.remove(place.handle) }) != nil
         else { return }
         jobCount -= 1
-        touch(place.site)
+        markChanged(place.site)
     }
 
     mutating func removeAll(where isMeant: (JobKey) -> Bool) -> [JobKey] {
@@ -135,7 +135,7 @@ struct Sites: Sendable {
         var removed: [JobKey] = []
         for key in keys {
             removed += sites[key].jobs.removeAll(where: isMeant) + sites[key].jobsAtNextHost.removeAll(where: isMeant)
-            touch(key)
+            markChanged(key)
         }
         jobCount -= removed.count
         return removed
@@ -150,8 +150,8 @@ struct Sites: Sendable {
     // MARK: Lookups
 
     mutating func resolved(_ domain: String, _ result: Result<MailHosts, DomainFailure>, at now: Instant) {
-        lookups.finished(domain, result, at: now)
-        let site = touch(.unresolved(domain: domain))
+        lookups.recordResult(domain, result, at: now)
+        let site = markChanged(.unresolved(domain: domain))
         sites[site].isResolving = false
         sites[site].lookup = result
     }
@@ -165,11 +165,11 @@ struct Sites: Sendable {
 
     /// The oldest connection that is not ready, and when it must make way.
     var longestOpening: (id: ConnectionID, deadline: Instant)? {
-        opening.first.map { ($0.id, $0.since + Self.patience) }
+        opening.first.map { ($0.id, $0.since + Self.slowConnectThreshold) }
     }
 
     mutating func opened(_ id: ConnectionID, to site: SiteKey, at now: Instant) {
-        opened += 1
+        openedConnectionCount += 1
         sites[site].connections.append(id)
         if self[health: site].isSlow { openingSlowly.insert(id) } else { opening.append((id, now)) }
     }
@@ -177,7 +177,7 @@ struct Sites: Sendable {
     mutating func endOpening(_ id: ConnectionID, to site: SiteKey) {
         opening.removeAll { $0.id == id }
         openingSlowly.remove(id)
-        touch(site)
+        markChanged(site)
     }
 
     mutating func closed(_ id: ConnectionID, to site: SiteKey) {
@@ -191,15 +191,17 @@ struct Sites: Sendable {
     mutating func forgetIfIdle(_ key: SiteKey, at now: Instant) {
         sites[key].lastUsed = now
         guard sites[key].isIdle else { return }
-        if self[health: key].isOrdinary {
+        if self[health: key].hasNoRestrictions {
             forget(key)
-        } else if !sites[key].isRemembered {
-            sites[key].isRemembered = true
-            remembered.append(key)
+        } else if !sites[key].isRetainedWhileIdle {
+            sites[key].isRetainedWhileIdle = true
+            retainedIdleSites.append(key)
         }
-        guard let old = remembered.popFirst(), sites.contains(old) else { return }
-        let isExpired = now - sites[old].lastUsed > SiteHealth.memory || remembered.count >= Self.maximumRemembered
-        if sites[old].isIdle, isExpired { forget(old) } else { remembered.append(old) }
+        guard let old = retainedIdleSites.popFirst(), sites.contains(old) else { return }
+        let isExpired =
+            now - sites[old].lastUsed > SiteHealth.failureRetention
+            || retainedIdleSites.count >= Self.maximumRetainedIdleSites
+        if sites[old].isIdle, isExpired { forget(old) } else { retainedIdleSites.append(old) }
     }
 
     private mutating func forget(_ key: SiteKey) {
@@ -207,6 +209,6 @@ struct Sites: Sendable {
         if let site = sites.remove(key) { index[site.name] = nil }
     }
 
-    mutating func beginPumping() { isPumping = true }
-    mutating func endPumping() { isPumping = false }
+    mutating func beginDispatching() { isDispatching = true }
+    mutating func endDispatching() { isDispatching = false }
 }

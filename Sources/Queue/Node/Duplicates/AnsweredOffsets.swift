@@ -14,7 +14,7 @@ struct AnsweredOffsets: Sendable {
     mutating func forgetFrames() { recorded = 0 }
 
     /// Whether an `answered` frame is due. Waiting for one review lets an attempt make it unnecessary.
-    mutating func review() -> Bool {
+    mutating func checkIfFrameIsDue() -> Bool {
         defer { observedAtReview = observed }
         return observedAtReview > recorded
     }

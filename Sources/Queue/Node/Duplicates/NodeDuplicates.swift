@@ -12,11 +12,13 @@ enum DuplicateCause: String {
 /// Writes the frames that list possible duplicates (`protocol.md`, 'Possible duplicates').
 extension Node {
     /// - Parameter recipients: Empty for all.
-    mutating func mark(_ id: MessageID, recipients: [UInt32] = [], in journal: JournalID, _ cause: DuplicateCause) {
+    mutating func markPossibleDuplicate(
+        _ id: MessageID, recipients: [UInt32] = [], in journal: JournalID, _ cause: DuplicateCause
+    ) {
         guard mayWrite(4), cluster.isActive(journal), !has(.uncertainUnlisted) else { return }
         let record = CommandRecord(
             message: id, recipients: recipients.count > Settlement.recipientsPerOutcome ? [] : recipients,
-            time: now.wall, by: Node.ownName, reason: cause.rawValue)
+            time: now.wall, by: Node.systemActorName, reason: cause.rawValue)
         journals.append(.uncertain(record), to: journal, then: .nothing)
         duplicates.fold(uncertain: id, &queue)
         // An attempt without a result is logged with its recipients.
@@ -25,7 +27,7 @@ extension Node {
 
     mutating func markOpenAttempts(of key: MessageKey) {
         let open = queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 }
-        mark(queue[key].id, recipients: open.map { UInt32($0) }, in: queue[key].journal, .noResult)
+        markPossibleDuplicate(queue[key].id, recipients: open.map { UInt32($0) }, in: queue[key].journal, .noResult)
     }
 
     /// Marks and returns those messages of a journal just taken over whose clients may have got no `250`.
@@ -33,31 +35,35 @@ extension Node {
         guard let held = journals[id], !held.producer.isUsed, !has(.unansweredUnlisted) else { return [] }
         // Reports and restored messages have no client that would submit them again under another id.
         let unanswered = keys.filter {
-            queue[$0].offset >= held.answered.end && queue[$0].concerns == nil && !queue[$0].isRestored
+            queue[$0].offset >= held.answered.end && queue[$0].originalMessageID == nil && !queue[$0].isRestored
         }
         guard mayWrite(4) else {
             // Older owners record nothing, so their whole queue would be listed after the upgrade.
             if !unanswered.isEmpty { journals.withAnsweredOffsets(in: id) { $0.observe(upTo: held.end) } }
             return []
         }
-        for key in unanswered { mark(queue[key].id, in: id, .noReply) }
+        for key in unanswered { markPossibleDuplicate(queue[key].id, in: id, .noReply) }
         if !unanswered.isEmpty { journals.appendAnswered(upTo: held.end, to: id, versions) }
         return unanswered
     }
 
     /// Once a second: records the answers that no attempt has implied, and marks the twins that replicas have found.
     mutating func reviewDuplicates() {
-        guard mayWrite(4), duplicates.suspects.beginReview(at: now.instant) else { return }
-        if let value = duplicates.suspects.publish() { cluster.describe(PossibleDuplicates.gossipKey, value) }
+        guard mayWrite(4), duplicates.possibleDuplicates.beginReview(at: now.instant) else { return }
+        if let value = duplicates.possibleDuplicates.publish() {
+            cluster.publishGossip(PossibleDuplicates.gossipKey, value)
+        }
         guard state == .serving, !diskSpace.isLow else { return }
         let owned = journals.all.filter { cluster.isActive($0) && !journals.isBeingScanned($0) }
         for id in owned {
-            guard let end = journals.withAnsweredOffsets(in: id, { $0.review() ? $0.end : nil }) else { continue }
+            guard let end = journals.withAnsweredOffsets(in: id, { $0.checkIfFrameIsDue() ? $0.end : nil }) else {
+                continue
+            }
             journals.appendAnswered(upTo: end, to: id, versions)
         }
-        let named = cluster.gossip.known.compactMap { gossipValue(PossibleDuplicates.gossipKey, of: $0) }
-        for (id, journal) in duplicates.suspects.take(from: named, owned: Set(owned)) {
-            mark(id, in: journal, .twin)
+        let named = cluster.gossip.knownNodes.compactMap { gossipValue(PossibleDuplicates.gossipKey, of: $0) }
+        for (id, journal) in duplicates.possibleDuplicates.take(from: named, owned: Set(owned)) {
+            markPossibleDuplicate(id, in: journal, .twin)
         }
     }
 }

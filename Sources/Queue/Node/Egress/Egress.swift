@@ -7,7 +7,7 @@ internal import SMTP
 /// (`protocol.md`, 'Egress failover').
 struct Egress: Sendable {
     /// What is known about one upstream, in addition to its health.
-    private struct Path: Sendable {
+    private struct UpstreamAccess: Sendable {
         /// When the upstream first denied this node access since the last delivery through it.
         var deniedSince: Instant?
         /// The number of denials since then, and the last one.
@@ -22,7 +22,7 @@ struct Egress: Sendable {
         var probes = 0
     }
 
-    private var paths: [Int: Path] = [:]
+    private var accessByUpstream: [Int: UpstreamAccess] = [:]
     /// The upstreams that this node cannot use.
     private(set) var faulty: Router.Mask = 0
     /// Per journal and faulty upstream, the message deferred there most recently. It serves as a sample of all such messages.
@@ -45,9 +45,9 @@ struct Egress: Sendable {
     private static let probeInterval = Duration.seconds(3)
     /// A probe cannot show whether an upstream would relay for a peer, so each peer gets the journal at most once in this interval.
     /// The interval exceeds the hour after which an owner concludes that the upstream refuses the message itself.
-    private static let deniedTurnInterval = Duration.hours(2)
-    /// Like `deniedTurnInterval`, for direct delivery, where the peer's contact may have been with another domain.
-    private static let directTurnInterval = Duration.minutes(10)
+    private static let deniedHandoverInterval = Duration.hours(2)
+    /// Like `deniedHandoverInterval`, for direct delivery, where the peer's contact may have been with another domain.
+    private static let directHandoverInterval = Duration.minutes(10)
 
     /// Returns false if no review is due.
     mutating func beginReview(every interval: Duration, at now: Instant) -> Bool {
@@ -61,32 +61,33 @@ struct Egress: Sendable {
     /// Records that the upstream (with direct delivery, `domain`) denied this node relaying, blocked it or dropped its session.
     mutating func recordDenial(by lane: Int, _ reply: Reply, domain: String, _ router: Router, at now: Instant) {
         if deniedSince(lane, router) == nil {
-            paths[lane, default: Path()].deniedSince = now
-            paths[lane]?.denials = 0
+            accessByUpstream[lane, default: UpstreamAccess()].deniedSince = now
+            accessByUpstream[lane]?.denials = 0
         }
-        paths[lane]?.denials += 1
-        paths[lane]?.lastDenial = (reply, now)
-        paths[lane]?.failedDomain = domain
+        accessByUpstream[lane]?.denials += 1
+        accessByUpstream[lane]?.lastDenial = (reply, now)
+        accessByUpstream[lane]?.failedDomain = domain
         faulty |= Router.Mask.only(lane)
     }
 
     /// Reports an upstream that keeps denying this node's transactions although a peer can use it.
     func denialProblem(_ lane: Int, peers: [ReplicaID], _ router: Router, at now: Now) -> Problem? {
-        guard deniedSince(lane, router) != nil, router.upstreams[lane].kind != .mx, let path = paths[lane],
+        guard deniedSince(lane, router) != nil, router.upstreams[lane].kind != .mx, let path = accessByUpstream[lane],
             path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
             peers.contains(where: { canUse($0, lane, router, now) })
         else { return nil }
         let name = router.upstreams[lane].name
         return Problem(
             .upstreamUnreachableHere, severity: .warning,
-            summary: "\(name) refused the last \(path.denials) attempts from this node", says: denial.reply.description,
+            summary: "\(name) refused the last \(path.denials) attempts from this node",
+            remoteReply: denial.reply.description,
             effect: "this node's mail uses the other upstreams, or is delayed by a few seconds",
             automaticAction: "hands mail that has no other upstream to another node",
             remedy: "check whether the upstream blocks this node's address: baton upstreams show \(name)")
     }
 
     private func deniedSince(_ lane: Int, _ router: Router) -> Instant? {
-        guard let since = paths[lane]?.deniedSince, !router.monitor.results[lane].hasDelivered(since: since)
+        guard let since = accessByUpstream[lane]?.deniedSince, !router.monitor.results[lane].hasDelivered(since: since)
         else { return nil }
         return since
     }
@@ -106,8 +107,8 @@ struct Egress: Sendable {
     mutating func confirmFaults(by peers: [ReplicaID], _ router: Router, _ now: Now) {
         for lane in router.upstreams.indices {
             let isConfirmed = faulty.has(upstream: lane) && peers.contains { hasJustUsed($0, lane, router, now) }
-            let since = isConfirmed ? paths[lane]?.confirmedSince ?? now.instant : nil
-            paths[lane, default: Path()].confirmedSince = since
+            let since = isConfirmed ? accessByUpstream[lane]?.confirmedSince ?? now.instant : nil
+            accessByUpstream[lane, default: UpstreamAccess()].confirmedSince = since
         }
     }
 
@@ -140,7 +141,8 @@ struct Egress: Sendable {
             guard upstreams.has(upstream: lane), let since = faultySince(lane, router),
                 now.instant - since >= Self.requestDelay
             else { return nil }
-            return EgressReport.Request(upstream: router.upstreams[lane].name, domain: paths[lane]?.failedDomain ?? "")
+            return EgressReport.Request(
+                upstream: router.upstreams[lane].name, domain: accessByUpstream[lane]?.failedDomain ?? "")
         }
     }
 
@@ -177,7 +179,7 @@ struct Egress: Sendable {
 
     /// Whether the evidence suffices to start handing this upstream's mail to the peer.
     private func isProvenCapable(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
-        guard let since = paths[lane]?.confirmedSince else { return false }
+        guard let since = accessByUpstream[lane]?.confirmedSince else { return false }
         return now.instant - since >= Self.confirmationTime && hasJustUsed(peer, lane, router, now)
     }
 
@@ -198,7 +200,8 @@ struct Egress: Sendable {
         guard replicas.count > 1 else { return nil }
         let capable = peers.filter { peer in
             lanes.contains { lane in
-                isProvenCapable(peer, lane, router, now) && mayHaveTurn(at: lane, after: turns[peer.node], router, now)
+                isProvenCapable(peer, lane, router, now)
+                    && mayHandOverAgain(at: lane, after: turns[peer.node], router, now)
             }
         }
         func rank(_ peer: ReplicaID) -> (Int64, Int, Int, Int) {
@@ -209,25 +212,26 @@ struct Egress: Sendable {
         return ClaimOrder.order(capable, for: id).min { rank($0) < rank($1) }
     }
 
-    private func mayHaveTurn(at lane: Int, after last: Instant?, _ router: Router, _ now: Now) -> Bool {
+    private func mayHandOverAgain(at lane: Int, after last: Instant?, _ router: Router, _ now: Now) -> Bool {
         guard let last, router.monitor.health[lane].condition == .up else { return true }
         let isDirect = router.upstreams[lane].kind == .mx
-        return now.instant - last >= (isDirect ? Self.directTurnInterval : Self.deniedTurnInterval)
+        return now.instant - last >= (isDirect ? Self.directHandoverInterval : Self.deniedHandoverInterval)
     }
 
     // MARK: Probing for peers
 
     /// Returns false if it is too early, or this node's own traffic shows whether the upstream works.
     mutating func beginProbe(of lane: Int, lastContact: Instant?, at now: Instant) -> Bool {
-        guard let path = paths[lane], path.nextProbe <= now, lastContact.map({ now - $0 >= Self.probeInterval }) ?? true
+        guard let path = accessByUpstream[lane], path.nextProbe <= now,
+            lastContact.map({ now - $0 >= Self.probeInterval }) ?? true
         else { return false }
-        paths[lane]?.nextProbe = now + Self.probeInterval * (1 << min(path.probes, 4))
-        paths[lane]?.probes += 1
+        accessByUpstream[lane]?.nextProbe = now + Self.probeInterval * (1 << min(path.probes, 4))
+        accessByUpstream[lane]?.probes += 1
         return true
     }
 
     mutating func endProbes(of lane: Int, at now: Instant) {
-        paths[lane]?.probes = 0
-        paths[lane]?.nextProbe = now
+        accessByUpstream[lane]?.probes = 0
+        accessByUpstream[lane]?.nextProbe = now
     }
 }

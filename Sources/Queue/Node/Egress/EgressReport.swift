@@ -18,7 +18,7 @@ package struct EgressReport: Hashable, Sendable {
         var epoch: UInt64
         var successor: String
         /// The next owner immediately retries the recipients that were deferred at these upstreams.
-        var retry: [String]
+        var upstreamsToRetry: [String]
     }
 
     var requests: [Request] = []
@@ -26,18 +26,18 @@ package struct EgressReport: Hashable, Sendable {
 
     package var encoded: [UInt8] {
         var writer = ByteWriter()
-        writer.writeVariable(UInt64(requests.count))
+        writer.writeVarint(UInt64(requests.count))
         for request in requests {
             writer.writeString(request.upstream)
             writer.writeString(request.domain)
         }
-        writer.writeVariable(UInt64(nominations.count))
+        writer.writeVarint(UInt64(nominations.count))
         for nomination in nominations {
             writer.write(nomination.journal.ulid)
-            writer.writeVariable(nomination.epoch)
+            writer.writeVarint(nomination.epoch)
             writer.writeString(nomination.successor)
-            writer.writeVariable(UInt64(nomination.retry.count))
-            for upstream in nomination.retry { writer.writeString(upstream) }
+            writer.writeVarint(UInt64(nomination.upstreamsToRetry.count))
+            for upstream in nomination.upstreamsToRetry { writer.writeString(upstream) }
         }
         return writer.bytes
     }
@@ -49,14 +49,14 @@ extension EgressReport {
         var reader = ByteReader(value)
         do {
             // Every item consumes input, so the record's length bounds these loops.
-            for _ in 0..<(try reader.readVariable()) {
+            for _ in 0..<(try reader.readVarint()) {
                 requests.append(Request(upstream: try reader.readText(), domain: try reader.readText()))
             }
-            for _ in 0..<(try reader.readVariable()) {
+            for _ in 0..<(try reader.readVarint()) {
                 var nomination = Nomination(
-                    journal: JournalID(try reader.readULID()), epoch: try reader.readVariable(),
-                    successor: try reader.readText(), retry: [])
-                for _ in 0..<(try reader.readVariable()) { nomination.retry.append(try reader.readText()) }
+                    journal: JournalID(try reader.readULID()), epoch: try reader.readVarint(),
+                    successor: try reader.readText(), upstreamsToRetry: [])
+                for _ in 0..<(try reader.readVarint()) { nomination.upstreamsToRetry.append(try reader.readText()) }
                 nominations.append(nomination)
             }
         } catch {

@@ -15,7 +15,7 @@ extension Node {
         guard state == .serving else {
             // A drain releases every journal, and resuming reschedules their messages.
             transfers.endAll()
-            return cluster.describe(EgressReport.key, EgressReport().encoded)
+            return cluster.publishGossip(EgressReport.key, EgressReport().encoded)
         }
         egress.dropReports(missingFrom: cluster.gossip)
         transfers.retryStranded(&queue, journals, cluster, now)
@@ -27,7 +27,7 @@ extension Node {
         let report = EgressReport(
             requests: egress.requests(for: stranded.values.reduce(0, |), router, now),
             nominations: transfers.nominations(journals, router, egress))
-        cluster.describe(EgressReport.key, report.encoded)
+        cluster.publishGossip(EgressReport.key, report.encoded)
     }
 
     // MARK: Probing for peers
@@ -49,7 +49,7 @@ extension Node {
     private mutating func probe(_ lane: Int, for request: EgressReport.Request) {
         let isDirect = outbound.lanes[lane].isDirect
         guard router.monitor.health[lane].isUsable,
-            outbound.lanes[lane].pool.busy == 0, !isDirect || !request.domain.isEmpty,
+            outbound.lanes[lane].pool.busyCount == 0, !isDirect || !request.domain.isEmpty,
             egress.beginProbe(of: lane, lastContact: router.monitor.health[lane].lastContact, at: now.instant)
         else { return }
         // The probe replaces an idle connection, so that repeated probes do not accumulate connections.

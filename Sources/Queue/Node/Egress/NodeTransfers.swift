@@ -41,9 +41,9 @@ extension Node {
                 continue
             }
             guard now.instant - since >= cluster.settings.heartbeatInterval * Node.nominationHeartbeats,
-                quiesce(id, pausedSince: since), released < QueueReview.perTurn
+                quiesce(id, pausedSince: since), released < QueueReview.slotsPerTurn
             else { continue }
-            released += journals[id]?.retained ?? 0
+            released += journals[id]?.retainedMessageCount ?? 0
             release(id, to: transfer.successor)
         }
     }
@@ -67,7 +67,8 @@ extension Node {
     private mutating func prepare(_ id: JournalID, for successor: ReplicaID) {
         // With low disk space no next journal can be opened, but no mail is accepted either, so the current one may be paused.
         if id == journals.current, !diskSpace.isLow { rollIfFull() }
-        guard id != journals.current || diskSpace.isLow, let owner = cluster.journals[id]?.owner, owner.mayChange,
+        guard id != journals.current || diskSpace.isLow, let owner = cluster.journals[id]?.owner,
+            owner.mayChangeReplicaSet,
             owner.replicas.contains(successor), owner.acknowledged(by: successor) + Node.maximumLag >= owner.committed
         else { return }
         transfers.pause(id, at: now.instant)

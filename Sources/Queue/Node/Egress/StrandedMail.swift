@@ -38,7 +38,9 @@ extension Egress {
             })
         else { return }
         recordWaiting(
-            key, onRoute: router.route(sender: queue[key].reversePath, recipient: recipient, marks: queue[key].marks),
+            key,
+            onRoute: router.route(
+                sender: queue[key].reversePath, recipient: recipient, marks: queue[key].matchedRoutes),
             queue, router)
     }
 }

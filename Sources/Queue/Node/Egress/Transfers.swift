@@ -13,7 +13,7 @@ struct Transfers: Sendable {
     }
 
     /// The takeovers of a journal since its last delivery. Every replica derives this from the frames.
-    private struct Turnover: Sendable {
+    private struct TakeoverHistory: Sendable {
         var takeovers = 0
         /// When each former owner lost the journal, by node name.
         var formerOwners: [String: Instant] = [:]
@@ -33,7 +33,7 @@ struct Transfers: Sendable {
     private static let nominationLifetime = Duration.seconds(10)
 
     private var running: [JournalID: Transfer] = [:]
-    private var turnover: [JournalID: Turnover] = [:]
+    private var takeoverHistories: [JournalID: TakeoverHistory] = [:]
     /// The nominations for journals that this node has just released.
     private var released: [(nomination: EgressReport.Nomination, at: Instant)] = []
     /// The latest nomination for each journal, kept until this node has taken the journal over and retried its stranded mail.
@@ -51,29 +51,29 @@ struct Transfers: Sendable {
     func isPaused(_ id: JournalID) -> Bool { !running.isEmpty && running[id]?.pausedSince != nil }
 
     mutating func recordTakeover(of id: JournalID, from owner: String, at now: Instant) {
-        turnover[id, default: Turnover()].takeovers += 1
-        turnover[id]?.formerOwners[owner] = now
+        takeoverHistories[id, default: TakeoverHistory()].takeovers += 1
+        takeoverHistories[id]?.formerOwners[owner] = now
     }
 
     mutating func forget(_ id: JournalID) {
-        turnover[id] = nil
+        takeoverHistories[id] = nil
         offers[id] = nil
         retriedEpochs[id] = nil
     }
 
     // MARK: Tenure
 
-    var hasTurnover: Bool { !turnover.isEmpty }
+    var hasTakeoverHistory: Bool { !takeoverHistories.isEmpty }
 
-    mutating func resetTurnover(of id: JournalID) { turnover[id] = nil }
+    mutating func resetTakeoverHistory(of id: JournalID) { takeoverHistories[id] = nil }
 
-    func formerOwners(of id: JournalID) -> [String: Instant] { turnover[id]?.formerOwners ?? [:] }
+    func formerOwners(of id: JournalID) -> [String: Instant] { takeoverHistories[id]?.formerOwners ?? [:] }
 
     /// - Parameter heldJournals: For the journal that takes new mail, how many this node holds; otherwise 0.
     func hasServedTenure(
         _ id: JournalID, ownedFor time: Duration, heldJournals: Int, hasUncertainMail: @autoclosure () -> Bool
     ) -> Bool {
-        guard let takeovers = turnover[id]?.takeovers else {
+        guard let takeovers = takeoverHistories[id]?.takeovers else {
             return time >= max(Self.minimumTenure, Self.tenurePerJournal * heldJournals)
         }
         // A rolling restart during an outage causes a few takeovers, which should not delay the handover further.
@@ -142,7 +142,7 @@ struct Transfers: Sendable {
     ) -> EgressReport.Nomination {
         EgressReport.Nomination(
             journal: id, epoch: journals.epoch(of: id), successor: successor.node,
-            retry: egress.deferringUpstreams(of: id).map { router.upstreams[$0].name })
+            upstreamsToRetry: egress.deferringUpstreams(of: id).map { router.upstreams[$0].name })
     }
 
     mutating func adopt(_ nomination: EgressReport.Nomination, _ cluster: inout ClusterNode) {
@@ -169,7 +169,7 @@ struct Transfers: Sendable {
             for position in queue[key].recipients.indices {
                 let recipient = queue[key].recipients[position]
                 guard case .waiting(let due) = recipient.state, due > now.instant,
-                    offer.retry.contains(recipient.upstream)
+                    offer.upstreamsToRetry.contains(recipient.upstream)
                 else { continue }
                 queue[key].wait(position, until: now.instant)
                 queue.schedule(key)
@@ -181,7 +181,7 @@ struct Transfers: Sendable {
     func waitsForJournal(_ key: JobKey, at lane: Int, _ queue: borrowing MessageQueue, _ journals: JournalTable) -> Bool
     {
         let journal = queue[queue.jobs[key].message].journal
-        let stalled = queue.jobs[key].stalledAt
+        let stalled = queue.jobs[key].stalledUpstreams
         return journals.isPaused(journal)
             || isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
     }

@@ -16,7 +16,7 @@ package struct FeedbackEvent: Hashable, Sendable {
     /// The host that gave the reply, which identifies the domain's provider; nil if the report names none.
     package var remoteHost: String?
     /// The complaint is already recorded as an unsubscribe, so it causes no suppression.
-    package var endsListMail = false
+    package var isRecordedAsUnsubscribe = false
     /// The SMTP user or API key that submitted the message; empty if there is none or it is unknown.
     package var user = ""
     /// What the provider's type says about a failure or delay; nil if the report has no such type.
@@ -54,7 +54,7 @@ package struct FeedbackEvent: Hashable, Sendable {
     /// What the receiver said; nil if the text is the provider's own.
     var receiversReply: (code: Int?, enhanced: EnhancedCode?, text: [UInt8])? {
         guard let cause else { return (code, enhanced, text) }
-        guard cause.readsReply(hasCodes: code != nil || enhanced != nil) else { return nil }
+        guard cause.dependsOnReplyText(hasCodes: code != nil || enhanced != nil) else { return nil }
         return hasExpiryCode
             ? QuotedReply(quotedIn: text).map { ($0.code, $0.enhanced, $0.text) } : (code, enhanced, text)
     }

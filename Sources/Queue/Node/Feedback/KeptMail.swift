@@ -21,28 +21,30 @@ struct KeptMail: Sendable {
         case deferred
     }
 
-    private struct Line: Sendable {
+    private struct JournalEntries: Sendable {
         /// By their default keeping period, and oldest first. Stale entries are removed lazily.
         var entries: [Duration: Deque<Entry>] = [:]
-        var live = 0
+        var keptRecipientCount = 0
     }
 
-    private var lines: [JournalID: Line] = [:]
+    private var entriesByJournal: [JournalID: JournalEntries] = [:]
     /// The size of the messages with kept recipients, and the number of all their recipients.
     private var bytes: UInt64 = 0
     private var recipients = 0
     /// The messages that are in the index only because they are kept.
-    private(set) var messages = 0
+    private(set) var onlyKeptMessageCount = 0
     /// Nil while nothing is kept and no upstream reports back.
     private(set) var nextReview: Instant?
 
     private static let reviewInterval = Duration.milliseconds(500)
 
-    var isEmpty: Bool { lines.isEmpty && messages == 0 }
-    var journals: [JournalID] { lines.keys.sorted() }
+    var isEmpty: Bool { entriesByJournal.isEmpty && onlyKeptMessageCount == 0 }
+    var journals: [JournalID] { entriesByJournal.keys.sorted() }
 
-    func recipientCount(in journal: JournalID) -> Int { lines[journal]?.live ?? 0 }
-    func exceeds(_ settings: KeepSettings) -> Bool { bytes > settings.size.bytes || recipients > settings.recipients }
+    func recipientCount(in journal: JournalID) -> Int { entriesByJournal[journal]?.keptRecipientCount ?? 0 }
+    func exceeds(_ settings: UnconfirmedMailSettings) -> Bool {
+        bytes > settings.size.bytes || recipients > settings.recipients
+    }
 
     mutating func keep(
         _ position: Int, of key: MessageKey, in queue: inout MessageQueue, for period: Duration, since time: WallTime,
@@ -53,14 +55,14 @@ struct KeptMail: Sendable {
             bytes += queue[key].size
             recipients += queue[key].recipients.count
         }
-        var line = lines.removeValue(forKey: queue[key].journal) ?? Line()
+        var line = entriesByJournal.removeValue(forKey: queue[key].journal) ?? JournalEntries()
         line.entries[period, default: Deque()].append(
             Entry(key: key, recipient: position, accepted: time, renewed: time))
-        line.live += 1
-        if line.entries[period]?.count ?? 0 > 2 * line.live + 1024 {
+        line.keptRecipientCount += 1
+        if line.entries[period]?.count ?? 0 > 2 * line.keptRecipientCount + 1024 {
             line.entries[period]?.removeAll { !queue.has($0) }
         }
-        lines[queue[key].journal] = line
+        entriesByJournal[queue[key].journal] = line
         nextReview = nextReview ?? now
     }
 
@@ -72,42 +74,43 @@ struct KeptMail: Sendable {
             recipients -= queue[key].recipients.count
         }
         let journal = queue[key].journal
-        lines[journal]?.live -= 1
-        if lines[journal]?.live == 0 { lines[journal] = nil }
+        entriesByJournal[journal]?.keptRecipientCount -= 1
+        if entriesByJournal[journal]?.keptRecipientCount == 0 { entriesByJournal[journal] = nil }
     }
 
     mutating func countOnlyKept(_ change: Int) {
-        messages += change
-        assert(messages >= 0)
+        onlyKeptMessageCount += change
+        assert(onlyKeptMessageCount >= 0)
     }
 
     // MARK: Discarding
 
     mutating func scheduleReview(hasFeedback: Bool, hasMoreToDiscard: Bool, at now: Instant) {
-        let isIdle = !hasFeedback && lines.isEmpty
+        let isIdle = !hasFeedback && entriesByJournal.isEmpty
         nextReview = isIdle ? nil : now + (hasMoreToDiscard ? .milliseconds(5) : Self.reviewInterval)
     }
 
     /// Removes the oldest entry that may go now. It may be stale.
     mutating func takeOldest(
-        in journal: JournalID, of queue: borrowing MessageQueue, isPressed: Bool, _ settings: KeepSettings,
+        in journal: JournalID, of queue: borrowing MessageQueue, isPressed: Bool, _ settings: UnconfirmedMailSettings,
         _ clock: ClockState, _ now: Now
     ) -> (entry: Entry, period: Duration)? {
-        let due = lines[journal]?.entries.compactMap { period, entries -> (since: WallTime, period: Duration)? in
+        let due = entriesByJournal[journal]?.entries.compactMap {
+            period, entries -> (since: WallTime, period: Duration)? in
             guard let entry = entries.first,
                 isPressed || !queue.has(entry) || settings.hasPassed(period, since: entry.renewed, clock, now)
             else { return nil }
             return (entry.renewed, period)
         }
         guard let period = due?.min(by: { $0 < $1 })?.period else { return nil }
-        return lines[journal]?.entries[period]?.popFirst().map { ($0, period) }
+        return entriesByJournal[journal]?.entries[period]?.popFirst().map { ($0, period) }
     }
 
     /// Keeps an entry from `takeOldest` for another period.
     mutating func renew(_ entry: Entry, in journal: JournalID, for period: Duration, at now: WallTime) {
         var entry = entry
         entry.renewed = now
-        lines[journal]?.entries[period]?.append(entry)
+        entriesByJournal[journal]?.entries[period]?.append(entry)
     }
 
     /// Moves a message from the counts of queued mail to those of kept mail, or back.
@@ -125,7 +128,8 @@ struct KeptMail: Sendable {
         _ record: Record, _ command: CommandRecord, _ key: MessageKey, _ queue: inout MessageQueue,
         _ journals: inout JournalTable, _ now: Now
     ) {
-        for position in queue[key].known(command.recipients) where queue[key].recipients[position].keptSince != nil {
+        for position in queue[key].validRecipientIndices(command.recipients)
+        where queue[key].recipients[position].keptSince != nil {
             switch record {
             case .deferral: queue[key].recordDeferral(.init(rawValue: command.reason) ?? .deferred, ofKept: position)
             case .resend(_, let upstream):
@@ -139,7 +143,7 @@ struct KeptMail: Sendable {
 
     /// Appends a frame that changes the state of kept recipients, and applies it to the index without waiting for the commit.
     mutating func append(
-        _ frame: (CommandRecord) -> Record, _ positions: [Int], of key: MessageKey, by: String = Node.ownName,
+        _ frame: (CommandRecord) -> Record, _ positions: [Int], of key: MessageKey, by: String = Node.systemActorName,
         reason: String, _ pendingAnswer: PendingAnswer? = nil, _ queue: inout MessageQueue,
         _ journals: inout JournalTable, _ now: Now
     ) {
@@ -150,18 +154,19 @@ struct KeptMail: Sendable {
         let record = frame(command)
         apply(record, command, key, &queue, &journals, now)
         queue[key].countAppendedFrame()
-        journals.append(record, to: queue[key].journal, then: .kept(key, record, pendingAnswer))
+        journals.append(record, to: queue[key].journal, then: .keptMessageCount(key, record, pendingAnswer))
     }
 
     func exceedsBudget(_ journal: JournalID, _ journals: JournalTable, _ configuration: NodeConfiguration) -> Bool {
         // A producer cannot switch to another journal, so kept mail must leave room in the checkpoint for its new messages.
         exceeds(configuration.keep)
-            || journals.hasProducer(journal) && recipientCount(in: journal) > configuration.compaction.capacity / 4
+            || journals.hasProducer(journal)
+                && recipientCount(in: journal) > configuration.compaction.maximumCheckpointMessages / 4
     }
 
     func envelopes(from start: Int, _ queue: borrowing MessageQueue) -> (found: [KeptEnvelope], next: Int?) {
-        guard !isEmpty, start < queue.places else { return ([], nil) }
-        let end = min(queue.places, start + QueueReview.perTurn)
+        guard !isEmpty, start < queue.slotCount else { return ([], nil) }
+        let end = min(queue.slotCount, start + QueueReview.slotsPerTurn)
         var found: [KeptEnvelope] = []
         queue.forEach(in: start..<end) { _, message in
             if let envelope = KeptEnvelope(message) { found.append(envelope) }
@@ -183,7 +188,7 @@ extension MessageQueue {
     }
 }
 
-extension KeepSettings {
+extension UnconfirmedMailSettings {
     func hasPassed(_ period: Duration, since time: WallTime, _ clock: ClockState, _ now: Now) -> Bool {
         guard let configured = self.duration else { return true }
         let duration = followsProviders ? period : configured

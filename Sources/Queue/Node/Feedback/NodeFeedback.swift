@@ -20,17 +20,17 @@ extension Node {
         case .delivered:
             router.monitor.record(.confirmed(mail), of: upstream, at: now.instant)
         case .unsubscribed: break
-        case .bounced where event.cause?.isRemembered == true: adoptSuppression(event)
+        case .bounced where event.cause?.isProviderSuppression == true: adoptSuppression(event)
         case .deferred, .bounced:
             let found = router.meaning(of: event)
             if event.kind == .bounced, event.cause?.mayBeHard != false {
-                judgeAddress(event, found, provider)
+                suppressIfBadRecipient(event, found, provider)
             }
             outbound.recordReportedFailure(event, found, mail, at: upstream, &router, now)
         case .complained:
             // A complaint concerns the message and its sender, so it does not affect the upstream's reputation.
             let words = event.text.isEmpty ? "" : ": " + String(decoding: event.text, as: UTF8.self)
-            if !event.endsListMail {
+            if !event.isRecordedAsUnsubscribe {
                 suppress(
                     event.recipient, cause: .complaint, reason: "the recipient complained\(words)",
                     upstream: event.upstream, user: event.user)
@@ -39,7 +39,9 @@ extension Node {
         }
     }
 
-    private mutating func judgeAddress(_ event: FeedbackEvent, _ found: Classification?, _ provider: ProviderID) {
+    private mutating func suppressIfBadRecipient(
+        _ event: FeedbackEvent, _ found: Classification?, _ provider: ProviderID
+    ) {
         let isConfirmed =
             event.cause == .address && !event.isExpiry && found?.allowsHardBounce(status: event.enhanced) != false
         if isConfirmed || found?.replyClass == .badRecipient {
@@ -57,7 +59,7 @@ extension Node {
     /// Applies what one provider remembers to all upstreams. Nothing new has happened, so it counts against nobody.
     private mutating func adoptSuppression(_ event: FeedbackEvent) {
         let isComplaint = event.cause == .earlierComplaint
-        guard !event.endsListMail,
+        guard !event.isRecordedAsUnsubscribe,
             isComplaint || event.cause == .earlierBounce && configuration.suppressions.hardBounces
         else { return }
         suppress(

@@ -10,19 +10,19 @@ extension Node {
     private static let reportMargin = Duration.hours(2)
 
     /// The number of messages that wait for delivery.
-    var queuedCount: Int { queue.count - kept.messages }
+    var queuedCount: Int { queue.count - kept.onlyKeptMessageCount }
 
     /// Marks delivered recipients as kept, if their upstream reports delivery results and another upstream could resend them.
     mutating func keepDelivered(_ outcome: inout OutcomeRecord, of key: MessageKey) {
         // A bounce is not kept, because erasure could not find the addresses that it quotes.
         guard configuration.keep.duration != nil, mayWrite(3), queue[key].reversePath != nil, outcome.attempt > 0,
-            let lane = router.index(of: outcome.upstream), router.upstreams[lane].isConfirmed
+            let lane = router.index(of: outcome.upstream), router.upstreams[lane].reportsDeliveryStatus
         else { return }
         for index in outcome.results.indices where outcome.results[index].status == .delivered {
             let position = Int(outcome.results[index].recipient)
             queue[key].recordDelivery(of: position, by: outcome.upstream)
             guard router.hasOtherUpstream(for: position, of: key, queue, rules, now) else { continue }
-            outcome.results[index].isKept = true
+            outcome.results[index].isKeptForResend = true
             keep(position, of: key, for: outcome.upstream, since: outcome.time)
         }
     }
@@ -42,7 +42,7 @@ extension Node {
         }
         let route = router.route(of: queue[key].recipients[position], key, queue, rules, now)
         let lifetime = waits.lifetimes.lifetime(of: queue[key], route: router.lifetime(route: route))
-        return min(retries.map { $0 + Node.reportMargin } ?? KeepSettings.defaultDuration, lifetime)
+        return min(retries.map { $0 + Node.reportMargin } ?? UnconfirmedMailSettings.defaultDuration, lifetime)
     }
 
     // MARK: Discarding, on the owner

@@ -57,7 +57,7 @@ extension Node {
     /// The journal whose owner decides the report; nil if the report cannot concern kept mail in this node's journals.
     private func journal(deciding report: RecipientReport) -> JournalID? {
         // The owner may have activated the version, and kept mail, before this node has.
-        guard versions.gate.marked >= 3 else { return nil }
+        guard versions.gate.diskVersion >= 3 else { return nil }
         if let key = queue.key(of: report.message) { return queue[key].journal }
         // Leave the decision to the owner: this copy may be lagging, and recording a bounce by mistake would lose the mail.
         guard report.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {
@@ -82,7 +82,7 @@ extension Node {
         let recipient = queue[key].recipients[position]
         guard recipient.keptSince != nil, recipient.upstream == event.upstream else {
             // The report may have arrived before the delivery's outcome, or duplicate a report that is not committed yet.
-            var isUndecided = queue[key].uncommitted > 0
+            var isUndecided = queue[key].uncommittedFrameCount > 0
             if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
             let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && !event.kind.isByRecipient
             if isSuperseded, !isUndecided, withdrawResend(for: report, key, ticket) { return }
@@ -91,7 +91,7 @@ extension Node {
         let deferral = event.kind == .deferred ? router.deferral(event, after: recipient.lastDeferral) : nil
         if let deferral, deferral == recipient.lastDeferral { return respond(.sent) }
         if event.isExpiry, recipient.lastDeferral == .blocked { event.cause = .block }
-        if report.mayResend { router.weigh(event, on: position, of: key, queue, &waits, rules, &turn) }
+        if report.mayResend { router.recordUpstreamFeedback(event, on: position, of: key, queue, &waits, rules, &turn) }
         let stands = PendingAnswer(ticket: ticket, answer: .sent)
         switch event.kind {
         case .deferred:

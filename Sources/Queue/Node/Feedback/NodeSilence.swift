@@ -8,7 +8,7 @@ extension Node {
     mutating func watchConfirmations() {
         for lane in router.upstreams.indices {
             guard router.upstreams[lane].feedback?.isFailuresOnly == false else {
-                if router.monitor.confirmations[lane].state.usual != nil { store(.init(), of: lane) }
+                if router.monitor.confirmations[lane].state.usualReportDelay != nil { store(.init(), of: lane) }
                 router.monitor.forgetConfirmations(of: lane)
                 continue
             }
@@ -16,7 +16,7 @@ extension Node {
             let counts = peers.alive.sorted().map { ($0.node, gossipValue(key, of: $0) ?? []) }
             let proposed = router.monitor.reviewConfirmations(
                 of: lane, record: records.value(key, at: now.wall), peers: counts, at: now)
-            cluster.describe(key, router.monitor.confirmations[lane].published)
+            cluster.publishGossip(key, router.monitor.confirmations[lane].encodedCounts)
             if let proposed { store(proposed, of: lane) }
         }
     }

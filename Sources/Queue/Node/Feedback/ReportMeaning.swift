@@ -10,7 +10,7 @@ extension Router {
     mutating func deservesResend(_ event: FeedbackEvent) -> Bool {
         let fault = upstreamFaultCause(event)
         guard fault != nil || event.cause == .provider else { return false }
-        return fault == .permission || monitor.authoritative & mask(of: [event.upstream]) == 0
+        return fault == .permission || monitor.authoritativeUpstreams & mask(of: [event.upstream]) == 0
     }
 
     private mutating func upstreamFaultCause(_ event: FeedbackEvent) -> Failure.Cause? {
@@ -32,7 +32,7 @@ extension Router {
     }
 
     /// Counts a report on kept mail for or against its upstream. Only the kept copy shows who sent the mail.
-    mutating func weigh(
+    mutating func recordUpstreamFeedback(
         _ event: FeedbackEvent, on position: Int, of key: MessageKey, _ queue: borrowing MessageQueue,
         _ waits: inout Waits, _ rules: MailRules, _ turn: inout Turn
     ) {
@@ -50,9 +50,9 @@ extension Router {
         let failure = Failure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
         let route = route(of: recipient, key, queue, rules, turn.now)
         let ejected = monitor.blame(
-            reported: failure, for: mail, names(of: key, UInt32(position), provider, queue),
+            reported: failure, for: mail, senderAndDestinationNames(of: key, UInt32(position), provider, queue),
             recipient: recipient.address.senderKey(user: ""),
-            alternatives: mask(route: route, isNullSender: false) & monitor.usable, at: turn.now.instant)
+            alternatives: mask(route: route, isNullSender: false) & monitor.usableUpstreams, at: turn.now.instant)
         if let ejected { announceEjection(ejected, after: failure, &waits, &turn) }
     }
 

@@ -18,7 +18,8 @@ struct DroppedReports: Sendable {
         guard let last, now - last.at < DroppedReports.shownFor else { return nil }
         return Problem(
             .bouncesDropped, severity: .warning, subject: "bounces",
-            summary: "bounces cannot be delivered, most recently to a sender at \(last.domain)", says: last.reply,
+            summary: "bounces cannot be delivered, most recently to a sender at \(last.domain)",
+            remoteReply: last.reply,
             messages: count, effect: "dropped; the senders do not know that their mail failed",
             automaticAction: "reports this for \(DroppedReports.shownFor.short) after the last one",
             remedy: "see the mail: baton find --state bounced · if the upstream rejects the bounces' sender, set "

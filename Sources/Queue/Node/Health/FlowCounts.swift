@@ -11,7 +11,7 @@ package struct FlowCounts: Codable, Hashable, Sendable {
     }
 
     /// Fewer messages than this can be bad luck, unless nothing leaves at all.
-    package static let fewestToJudge = 3
+    package static let minimumSampleSize = 3
 
     /// Submissions of authorised clients.
     package var accepted = 0
@@ -30,9 +30,9 @@ package struct FlowCounts: Codable, Hashable, Sendable {
 
     package init() {}
 
-    package var left: Int { inTime + late }
-    package var suffering: Int { waiting + rejected }
-    package var due: Int { inTime + late + suffering }
+    package var departedCount: Int { inTime + late }
+    package var overdueOrRejectedCount: Int { waiting + rejected }
+    package var due: Int { inTime + late + overdueOrRejectedCount }
     package var acceptedShare: Double { deferred == 0 ? 1 : Double(accepted) / Double(accepted + deferred) }
     package var inTimeShare: Double { due == 0 ? 1 : Double(inTime) / Double(due) }
 
@@ -85,7 +85,7 @@ package struct MailFlow: Codable, Hashable, Sendable {
     init(_ flows: SenderFlows, limit: Duration) {
         limitSeconds = limit.inSeconds
         func rank(_ entry: SenderFlows.Entry) -> (Int, Int, String) {
-            (entry.counts.suffering + entry.counts.deferred, entry.counts.left, entry.name)
+            (entry.counts.overdueOrRejectedCount + entry.counts.deferred, entry.counts.departedCount, entry.name)
         }
         for entry in flows.entries.values.sorted(by: { rank($0) > rank($1) }) {
             all.add(entry.counts)

@@ -8,7 +8,7 @@ extension RecentFlow {
     mutating func count(
         of key: MessageKey, _ queue: borrowing MessageQueue, _ now: Now, _ change: (inout FlowCounts) -> Void
     ) {
-        guard queue[key].concerns == nil else { return }
+        guard queue[key].originalMessageID == nil else { return }
         let sender = queue[key].flowSender
         update(sender, at: now.instant, change)
     }
@@ -18,14 +18,14 @@ extension RecentFlow {
         _ router: Router, _ outbound: borrowing Outbound, _ now: Now
     ) {
         recordDeparture(at: now)
-        let start = queue[key].start
-        guard now.wall - start > router.timeToLeave,
-            now.wall - queue[key].recipients[position].dueSince(start: start) > router.timeToLeave
+        let start = queue[key].earliestSendTime
+        guard now.wall - start > router.overdueThreshold,
+            now.wall - queue[key].recipients[position].dueSince(start: start) > router.overdueThreshold
         else { return count(of: key, queue, now) { $0.inTime += 1 } }
         let recipient = queue[key].recipients[position]
         var isExcused = recipient.delay != .unexpected || recipient.greylisting != nil
         if let lane, !isExcused {
-            let hasQueued = recipient.tries <= 1 && !queue[key].isBacklog && facts.queued > facts.transaction
+            let hasQueued = recipient.tries <= 1 && !queue[key].wasStalled && facts.queued > facts.transaction
             isExcused =
                 hasQueued && outbound.isWorking(lane, at: now, router)
                 || outbound.lanes[lane].isDirect && facts.provider == .other
@@ -36,7 +36,7 @@ extension RecentFlow {
     mutating func countRejection(
         of key: MessageKey, _ reason: FlowCounts.Reason, _ queue: borrowing MessageQueue, _ now: Now
     ) {
-        rejected()
+        recordRejection()
         count(of: key, queue, now) {
             $0.rejected += 1
             $0.reasons.add(reason)
@@ -48,7 +48,7 @@ extension RecentFlow {
         _ result: Journal.RecipientResult, _ meaning: Classification, of key: MessageKey, at lane: Int?,
         _ queue: inout MessageQueue, _ router: Router, _ droppedReports: inout DroppedReports, _ now: Now
     ) -> FlowCounts.Reason? {
-        let isRecipientsFault = meaning.against == .recipient || meaning.against == .domain
+        let isRecipientsFault = meaning.attribution == .recipient || meaning.attribution == .domain
         if result.status == .deferred, isRecipientsFault || result.smtpReply.hasRecipientStatus {
             queue[key].blameDelay(on: Int(result.recipient))
         }
@@ -57,16 +57,16 @@ extension RecentFlow {
         }
         let reply = result.smtpReply.description.truncated(toBytes: 256)
         // An address such as noreply@ often does not exist on purpose.
-        if queue[key].concerns != nil, !result.isHeld, meaning.replyClass != .badRecipient,
+        if queue[key].originalMessageID != nil, !result.isHeld, meaning.replyClass != .badRecipient,
             lane != nil || result.status == .expired
         {
             droppedReports.add(to: queue[key].recipients[Int(result.recipient)].address, reply: reply, at: now.instant)
         }
-        guard let lane, result.status != .expired, queue[key].concerns == nil else { return nil }
+        guard let lane, result.status != .expired, queue[key].originalMessageID == nil else { return nil }
         // A filter that does its job is no illness, unless a bounce storm casts doubt on it.
         let isVerdict =
-            meaning.against == .forbidden
-            || meaning.against == .message && router.monitor.authoritative.has(upstream: lane)
+            meaning.attribution == .forbidden
+            || meaning.attribution == .message && router.monitor.authoritativeUpstreams.has(upstream: lane)
         let domain = queue[key].recipients[Int(result.recipient)].address.destinationKey
         guard result.isHeld || !isRecipientsFault && !isVerdict || doubtsRejection(at: domain) else { return nil }
         return FlowCounts.Reason(text: reply, upstream: router.upstreams[lane].name)

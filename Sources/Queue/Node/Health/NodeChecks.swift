@@ -29,9 +29,9 @@ extension Node {
         for lane in outbound.lanes.indices where !outbound.lanes[lane].isDirect {
             let upstream = outbound.lanes[lane].upstream
             let failing = peers.alive.filter {
-                text(Node.failedLoginsKey, of: $0)?.split(bytes: " ").contains(upstream.name) == true
+                gossipText(Node.failedLoginsKey, of: $0)?.split(bytes: " ").contains(upstream.name) == true
             }
-            let isDue = checks.plan(
+            let isDue = checks.scheduleCheck(
                 lane, every: interval, turn: turn, isIdle: outbound.isIdle(lane, now, router),
                 failingPeers: Array(failing), me: replica,
                 at: now.instant)
@@ -40,7 +40,7 @@ extension Node {
         let failed = outbound.lanes.indices.filter { checks.hasFailedLogin($0) }.map {
             outbound.lanes[$0].upstream.name
         }
-        cluster.describe(Node.failedLoginsKey, Array(failed.joined(separator: " ").utf8))
+        cluster.publishGossip(Node.failedLoginsKey, Array(failed.joined(separator: " ").utf8))
         return due
     }
 
@@ -55,7 +55,7 @@ extension Node {
         router.monitor.record(.tls(session.tls), of: lane, at: now.instant)
         if let expiry = session.facts.certificateExpiry {
             router.monitor.record(
-                .certificate(expiry: expiry, notice: session.facts.certificateNotice), of: lane, at: now.instant)
+                .certificate(expiry: expiry, notice: session.facts.certificateWarningPeriod), of: lane, at: now.instant)
         }
     }
 

@@ -9,26 +9,26 @@ struct OverdueMail: Sendable {
     /// Mail that waits for its turn at a working upstream. It suffers only while its sender's backlog grows.
     var backlog = SenderFlows()
     /// Mail that seems to wait because of its recipients, but after which nothing has left.
-    var doubtful = SenderFlows()
+    var blamedOnRecipients = SenderFlows()
     /// A few independent cases of it. Several make a common cause more likely.
-    var doubts: Set<UInt64> = []
+    var distinctRecipientCases: Set<UInt64> = []
     /// The old messages so far, by a hash of their sender.
-    private var seen = [Int](repeating: 0, count: 64)
+    private var countsBySenderHash = [Int](repeating: 0, count: 64)
 
-    private static let countedExactly = 1000
+    private static let samplingThreshold = 1000
     private static let sampleStep = 20
 
     /// How many messages this sender's next one stands for. A large backlog is sampled, because judging costs more than counting.
-    fileprivate mutating func weigh(_ sender: UInt64) -> Int {
+    fileprivate mutating func nextSampleWeight(_ sender: UInt64) -> Int {
         let place = Int(sender >> 58)
-        seen[place] += 1
-        if seen[place] <= Self.countedExactly { return 1 }
-        return seen[place] % Self.sampleStep == 0 ? Self.sampleStep : 0
+        countsBySenderHash[place] += 1
+        if countsBySenderHash[place] <= Self.samplingThreshold { return 1 }
+        return countsBySenderHash[place] % Self.sampleStep == 0 ? Self.sampleStep : 0
     }
 }
 
 /// Decides for each message whether it is overdue, and why. It caches what is the same for all messages in one turn.
-struct OverdueSurvey {
+struct OverdueClassifier {
     private struct LaneState {
         let name: String
         let isDirect: Bool
@@ -50,7 +50,7 @@ struct OverdueSurvey {
 
     private let now: Now
     private let limit: Duration
-    private let recent: ClosedRange<WallTime>
+    private let notOverdueStartTimes: ClosedRange<WallTime>
     private let sinceDeparture: Duration?
     private let lanes: [LaneState]
     private let journals: Set<JournalID>
@@ -58,8 +58,8 @@ struct OverdueSurvey {
 
     init(of node: borrowing Node, listed: Set<JournalID>, at now: Now) {
         self.now = now
-        limit = node.router.timeToLeave
-        recent = (now.wall + (.zero - limit))...(now.wall + limit)
+        limit = node.router.overdueThreshold
+        notOverdueStartTimes = (now.wall + (.zero - limit))...(now.wall + limit)
         sinceDeparture = node.flow.timeSinceDeparture(at: now)
         providers = node.router.providers
         var lanes: [LaneState] = []
@@ -86,14 +86,14 @@ struct OverdueSurvey {
 
     mutating func count(_ message: borrowing Message, of node: borrowing Node, into overdue: inout OverdueMail) {
         // A start in the future means that the clock has stepped back, and the true age is unknown.
-        guard !recent.contains(message.start), message.concerns == nil
+        guard !notOverdueStartTimes.contains(message.earliestSendTime), message.originalMessageID == nil
         else { return }
         if message.isScheduled, message.nextTry ?? now.instant > now.instant { return }
-        let weight = overdue.weigh(message.user)
+        let weight = overdue.nextSampleWeight(message.fairQueueUserHash)
         guard weight > 0, journals.contains(message.journal) else { return }
         let sender = message.flowSender
         for recipient in message.recipients where !recipient.isFinished && recipient.state != .held {
-            let age = now.wall - recipient.dueSince(start: message.start)
+            let age = now.wall - recipient.dueSince(start: message.earliestSendTime)
             guard age > limit || message.accepted > now.wall else { continue }
             let isStuck = sinceDeparture.map { $0 > max(age, limit) } ?? true
             func add(_ reason: FlowCounts.Reason, to flows: inout SenderFlows, isStuck: Bool) {
@@ -113,8 +113,10 @@ struct OverdueSurvey {
                 guard isStuck, age <= now.instant - node.began else { continue }
                 let doubt =
                     if case .unreachable = wait { message.id.ulid.low } else { recipient.address.destinationKey }
-                if overdue.doubts.count < FlowCounts.fewestToJudge { overdue.doubts.insert(doubt) }
-                return add(reason, to: &overdue.doubtful, isStuck: true)
+                if overdue.distinctRecipientCases.count < FlowCounts.minimumSampleSize {
+                    overdue.distinctRecipientCases.insert(doubt)
+                }
+                return add(reason, to: &overdue.blamedOnRecipients, isStuck: true)
             }
         }
     }
@@ -139,10 +141,10 @@ struct OverdueSurvey {
             if deferral.hasRecipientStatus { delay = .recipient }
         case .waiting, .busy, .parked, .held, .finished: break
         }
-        if recipient.greylisting != nil, age < OverdueSurvey.longestGreylisting { delay = .recipient }
+        if recipient.greylisting != nil, age < OverdueClassifier.longestGreylisting { delay = .recipient }
         guard !reply.isEmpty else { return .overdue(.init(text: "no node has tried it")) }
         let lane =
-            lanes.first { $0.name == recipient.upstream } ?? first(of: message.awaited)
+            lanes.first { $0.name == recipient.upstream } ?? first(of: message.awaitedUpstreams)
             ?? lanes.first(where: \.isDirect)
         let reason = FlowCounts.Reason(text: reply, upstream: lane?.name)
         switch delay {
@@ -151,7 +153,7 @@ struct OverdueSurvey {
         case .recipient: return lane?.isDirect == true ? .expected : .blamedOnRecipient(reason)
         case .unexpected: break
         }
-        guard lane?.isDirect == true, message.awaited == 0,
+        guard lane?.isDirect == true, message.awaitedUpstreams == 0,
             providers.provider(of: recipient.address.domainKey) == .other
         else { return .overdue(reason) }
         return .unreachable(reason)
@@ -174,7 +176,7 @@ struct OverdueSurvey {
         let lane = lanes[index]
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
         var isMoving = node.router.monitor.results[index].hasDelivered(since: now.instant + (.zero - limit))
-        if node.outbound.lanes[index].waitsForLimit(job.standing) {
+        if node.outbound.lanes[index].waitsForLimit(job.queuePosition) {
             let isThrottled = node.router.isThrottled(message.senderKey, at: index, now.instant)
             reason.text = isThrottled ? "throttled by the upstream" : "a sending limit is reached"
             isMoving = !isThrottled

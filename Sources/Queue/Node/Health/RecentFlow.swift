@@ -7,7 +7,10 @@ struct FlowSender {
     let address: Address?
     let client: String
 
-    var key: UInt64 { user.isEmpty ? address?.destinationKey ?? nameKey(name.utf8) : nameKey(user.utf8, kind: 1) }
+    var key: UInt64 {
+        user.isEmpty
+            ? address?.destinationKey ?? caseInsensitiveHash(name.utf8) : caseInsensitiveHash(user.utf8, kind: 1)
+    }
     var name: String { user.isEmpty ? address?.domainKey ?? IPAddress(client: client)?.description ?? client : user }
 }
 
@@ -17,12 +20,12 @@ extension Message {
 
 /// The submissions and departures of the last minute.
 struct RecentFlow: Sendable {
-    private static let slot = Duration.seconds(5)
+    private static let slotDuration = Duration.seconds(5)
     /// Less than a minute, so that the headline follows within one.
     private static let window = Duration.seconds(50)
     /// The period in which a sender's arrivals and departures show whether its backlog drains.
-    private static let trend = Duration.seconds(15)
-    private static let plausibleDomains = 7
+    private static let backlogTrendWindow = Duration.seconds(15)
+    private static let maximumRejectingDomains = 7
 
     private var slots: [(start: Instant, flows: SenderFlows)] = []
     /// When any mail last left this node.
@@ -41,11 +44,11 @@ struct RecentFlow: Sendable {
         lastDeparture.flatMap { $0.origin.agrees(with: now.origin) ? now.instant - $0.instant : nil }
     }
 
-    mutating func rejected() { rejectedInRow += 1 }
+    mutating func recordRejection() { rejectedInRow += 1 }
 
     /// Notes a rejection as a dead address or by a filter. Returns true if there are too many in a row to believe.
     mutating func doubtsRejection(at domain: UInt64) -> Bool {
-        if rejectingDomains.count == RecentFlow.plausibleDomains { return true }
+        if rejectingDomains.count == RecentFlow.maximumRejectingDomains { return true }
         rejectingDomains.insert(domain)
         return false
     }
@@ -53,7 +56,7 @@ struct RecentFlow: Sendable {
     mutating func update(
         _ sender: FlowSender, at now: Instant, _ change: (inout FlowCounts) -> Void
     ) {
-        if slots.isEmpty || now - slots[slots.count - 1].start >= RecentFlow.slot {
+        if slots.isEmpty || now - slots[slots.count - 1].start >= RecentFlow.slotDuration {
             slots.removeAll { now - $0.start >= RecentFlow.window }
             slots.append((now, SenderFlows()))
         }
@@ -64,10 +67,12 @@ struct RecentFlow: Sendable {
     func report(with overdue: OverdueMail, limit: Duration, at now: Instant) -> MailFlow {
         var flows = sum(over: RecentFlow.window, at: now)
         flows.add(overdue.waiting)
-        if overdue.doubts.count >= FlowCounts.fewestToJudge { flows.add(overdue.doubtful) }
-        let lately = overdue.backlog.entries.isEmpty ? [:] : sum(over: RecentFlow.trend, at: now).entries
+        if overdue.distinctRecipientCases.count >= FlowCounts.minimumSampleSize {
+            flows.add(overdue.blamedOnRecipients)
+        }
+        let lately = overdue.backlog.entries.isEmpty ? [:] : sum(over: RecentFlow.backlogTrendWindow, at: now).entries
         for (sender, backlog) in overdue.backlog.entries {
-            guard let counts = lately[sender]?.counts, counts.accepted > counts.left else { continue }
+            guard let counts = lately[sender]?.counts, counts.accepted > counts.departedCount else { continue }
             flows.update(sender, named: backlog.name) { $0.add(backlog.counts) }
         }
         var flow = MailFlow(flows, limit: limit)

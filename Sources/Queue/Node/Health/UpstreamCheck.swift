@@ -66,7 +66,7 @@ struct UpstreamCheck: Sendable {
     mutating func fail(_ failure: UpstreamFailure, at now: Instant) {
         postpone(at: now)
         failing = Finding(
-            failure: failure, isRefusal: failure.isAboutAccess || failure.reply?.isPermanent == true,
+            failure: failure, isRefusal: failure.isLoginNegotiationFailure || failure.reply?.isPermanent == true,
             since: failing?.since ?? now, count: (failing?.count ?? 0) + 1)
     }
 

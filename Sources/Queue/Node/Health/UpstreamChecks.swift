@@ -20,10 +20,10 @@ package struct UsualSender: Sendable {
 struct UpstreamChecks: Sendable {
     /// After a burst of ten, one delivery in two seconds is sampled.
     private static let sampleInterval = Duration.seconds(2)
-    private static let sampleCredit = Duration.seconds(-20)
+    private static let sampleBurstAllowance = Duration.seconds(-20)
     private static let sendersKept = 64
     private static let sendersChecked = 5
-    private static let memory = Duration.days(2)
+    private static let senderRetention = Duration.days(2)
 
     private var checks: [Int: UpstreamCheck] = [:]
     private var senders: [UInt64: UsualSender] = [:]
@@ -44,7 +44,7 @@ struct UpstreamChecks: Sendable {
     mutating func sample(
         _ address: Address, author: UInt32, deliveredBy lane: Int, of upstreams: Router.Mask, at now: Instant
     ) {
-        nextSample = max(nextSample, now + UpstreamChecks.sampleCredit) + UpstreamChecks.sampleInterval
+        nextSample = max(nextSample, now + UpstreamChecks.sampleBurstAllowance) + UpstreamChecks.sampleInterval
         let key = author == 0 ? address.senderKey(user: "") : UInt64(author) ^ address.destinationKey
         if senders[key] == nil, senders.count >= UpstreamChecks.sendersKept,
             let oldest = senders.values.min(by: { $0.last < $1.last })
@@ -65,7 +65,7 @@ struct UpstreamChecks: Sendable {
 
     /// The most frequent first.
     func usualSenders(at now: Instant) -> [UsualSender] {
-        senders.values.filter { $0.count > 1 && now - $0.last < UpstreamChecks.memory }
+        senders.values.filter { $0.count > 1 && now - $0.last < UpstreamChecks.senderRetention }
             .sorted { ($0.count, $0.key) > ($1.count, $1.key) }
     }
 
@@ -89,7 +89,7 @@ struct UpstreamChecks: Sendable {
     /// - Parameters:
     ///   - turn: When this node's first check would be due.
     ///   - failingPeers: The peers whose checks have failed to log in.
-    mutating func plan(
+    mutating func scheduleCheck(
         _ lane: Int, every interval: Duration, turn: Instant, isIdle: Bool, failingPeers: [ReplicaID], me: ReplicaID,
         at now: Instant
     ) -> Bool {
@@ -116,7 +116,7 @@ struct UpstreamChecks: Sendable {
                 check.record(sender, rejection: reply?.isPermanent == true ? reply?.shortened.description : nil)
             }
         case .failure(let failure):
-            let against = failure.reply.map { classifier.classify($0, at: failure.stage, provider: nil).against }
+            let against = failure.reply.map { classifier.classify($0, at: failure.stage, provider: nil).attribution }
             if against == .concurrency { check.postpone(at: now.instant) } else { check.fail(failure, at: now.instant) }
         }
         checks[lane] = check
@@ -130,7 +130,7 @@ struct UpstreamChecks: Sendable {
             let sender = queue[settlement.message].reversePath, let lane = outbound.lanes.index(of: settlement.upstream)
         else { return }
         sample(
-            sender, author: queue[settlement.message].author, deliveredBy: lane,
+            sender, author: queue[settlement.message].fromAddressHash, deliveredBy: lane,
             of: router.mask(route: queue.jobs[job].route, isNullSender: false), at: now.instant)
     }
 }

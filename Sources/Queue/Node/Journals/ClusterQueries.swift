@@ -34,12 +34,12 @@ extension ClusterNode {
     }
 
     func peerStatuses(at now: Now, _ records: ClusterRecords, _ peers: SeenPeers) -> [NodeStatus.PeerStatus] {
-        let known = Set(gossip.known).union(acquainted).subtracting([settings.me])
+        let known = Set(gossip.knownNodes).union(knownDisks).subtracting([settings.me])
         return known.sorted().map { peer in
             NodeStatus.PeerStatus(
                 replica: peer, isAlive: gossip.isAlive(peer, within: settings.lease, at: now.instant),
                 isConnected: isConnected(peer), silentFor: gossip.silence(of: peer, at: now.instant),
-                isProvedDead: peers.dead.contains(peer), says: gossip.values(of: peer),
+                isProvedDead: peers.dead.contains(peer), gossipValues: gossip.values(of: peer),
                 isForgotten: records.value(RecordKey.forgotten(peer), at: now.wall) != nil,
                 incarnation: incarnation(of: peer))
         }

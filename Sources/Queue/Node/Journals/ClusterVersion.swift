@@ -9,9 +9,9 @@ internal import SMTP
 struct ClusterVersion: Sendable {
     private(set) var gate: VersionGate
     /// The highest cluster version that a peer already writes, according to its `Hello`.
-    private var heard: UInt32 = 0
+    private var highestPeerVersion: UInt32 = 0
     /// The version that the disk is being marked with.
-    private var marking: UInt32 = 0
+    private var pendingDiskVersion: UInt32 = 0
     /// Since when all live nodes are known to have marked their disks.
     private var allMarkedSince: Instant?
 
@@ -25,11 +25,11 @@ struct ClusterVersion: Sendable {
 
     mutating func recordMark(_ version: UInt32) { gate.mark(version) }
 
-    mutating func recordActive(atPeer version: UInt32) { heard = max(heard, version) }
+    mutating func recordActive(atPeer version: UInt32) { highestPeerVersion = max(highestPeerVersion, version) }
 
     /// The current disk of every other node that was not forgotten.
     private func currentDisks(_ cluster: ClusterNode, _ records: ClusterRecords, _ now: Now) -> [String: ReplicaID] {
-        let known = cluster.gossip.known.filter { records.value(RecordKey.forgotten($0), at: now.wall) == nil }
+        let known = cluster.gossip.knownNodes.filter { records.value(RecordKey.forgotten($0), at: now.wall) == nil }
         var disks: [String: ReplicaID] = [:]
         for disk in known + cluster.otherNodes where disk.node != cluster.settings.me.node { disks[disk.node] = disk }
         return disks
@@ -37,13 +37,13 @@ struct ClusterVersion: Sendable {
 
     private func announced(by peer: ReplicaID, _ cluster: ClusterNode) -> ClosedRange<UInt32>? {
         cluster.gossip.value(Self.versionsKey, of: peer)
-            .flatMap { VersionGate.announced(String(decoding: $0, as: UTF8.self)) }
+            .flatMap { VersionGate.parseAnnouncedRange(String(decoding: $0, as: UTF8.self)) }
     }
 
     func announce(_ cluster: inout ClusterNode) {
-        cluster.describe(Self.newClusterKey, gate.isNewCluster ? [1] : [])
-        if gate.wantsAutomaticVersion { cluster.describe(Self.automaticKey, [1]) }
-        cluster.describe(Self.versionsKey, Array(gate.announced.utf8))
+        cluster.publishGossip(Self.newClusterKey, gate.isNewCluster ? [1] : [])
+        if gate.wantsAutomaticVersion { cluster.publishGossip(Self.automaticKey, [1]) }
+        cluster.publishGossip(Self.versionsKey, Array(gate.announcedRange.utf8))
     }
 
     /// The version that a new cluster chooses without an operator; nil until all its configured nodes have met.
@@ -62,20 +62,22 @@ struct ClusterVersion: Sendable {
     mutating func noticeExistingCluster(_ cluster: inout ClusterNode, _ turn: inout Turn) {
         guard gate.isNewCluster else { return }
         // Every release gossips `state`, and `newClusterKey` arrives first. So `state` without that key means an existing cluster.
-        let isExisting = cluster.gossip.known.contains {
+        let isExisting = cluster.gossip.knownNodes.contains {
             cluster.gossip.value("state", of: $0) != nil && cluster.gossip.value(Self.newClusterKey, of: $0) != [1]
         }
         guard isExisting else { return }
         gate.isNewCluster = false
         announce(&cluster)
-        turn.emit(.cluster(.disk(.markDisk(version: max(gate.marked, marking)))))
+        turn.emit(.cluster(.disk(.markDisk(version: max(gate.diskVersion, pendingDiskVersion)))))
     }
 
-    /// Whether to finalize `VersionGate.automatic`: every member is up, and has announced that its disk allows it.
+    /// Whether to finalize `VersionGate.autoFinalizeVersion`: every member is up, and has announced that its disk allows it.
     func isAutomaticVersionDue(
         _ cluster: ClusterNode, _ records: ClusterRecords, _ configuration: NodeConfiguration, _ now: Now
     ) -> Bool {
-        guard gate.wantsAutomaticVersion, finalizedVersion(records, now) < VersionGate.automatic else { return false }
+        guard gate.wantsAutomaticVersion, finalizedVersion(records, now) < VersionGate.autoFinalizeVersion else {
+            return false
+        }
         let others = currentDisks(cluster, records, now).values
         // To a node that has just started, gossip about a dead peer is news, which makes that peer seem alive.
         let live = cluster.live(at: now.instant).filter { cluster.isConnected($0) }
@@ -93,18 +95,18 @@ struct ClusterVersion: Sendable {
     ) {
         // Prefer a version that a peer already writes: a higher one would have to wait until all nodes have marked their disks.
         let finalized =
-            heard > gate.active
-            ? heard
+            highestPeerVersion > gate.active
+            ? highestPeerVersion
             : max(
                 finalizedVersion(records, turn.now), versionOfNewCluster(cluster, records, configuration, turn.now) ?? 0
             )
         guard finalized > gate.active else { return }
         let live = cluster.live(at: turn.now.instant).filter { $0.node != cluster.settings.me.node }
-        let isHeard = heard >= finalized || cluster.settings.has(.versionUnready)
+        let isHeard = highestPeerVersion >= finalized || cluster.settings.has(.versionUnready)
         switch gate.step(to: finalized, live: live.map { announced(by: $0, cluster) }, isHeard: isHeard) {
         case .mark(let version):
-            guard version > marking else { return }
-            marking = version
+            guard version > pendingDiskVersion else { return }
+            pendingDiskVersion = version
             allMarkedSince = nil
             turn.emit(.cluster(.disk(.markDisk(version: version))))
         case .activate(let version):
@@ -119,7 +121,7 @@ struct ClusterVersion: Sendable {
             let ready = live.filter {
                 announced(by: $0, cluster)?.lowerBound ?? 0 >= version || cluster.settings.has(.versionUnready)
             }
-            turn.emit(.versionActive(gate.spoken, with: Set(ready)))
+            turn.emit(.versionActive(gate.helloVersionRange, with: Set(ready)))
         case nil: break
         }
     }
@@ -128,7 +130,7 @@ struct ClusterVersion: Sendable {
         _ version: UInt32, isCutOff: Bool, _ cluster: ClusterNode, _ records: ClusterRecords, _ now: Now
     ) -> String? {
         guard gate.readable.contains(version) else {
-            return "\(cluster.settings.me.node) supports versions \(gate.announced): upgrade it first"
+            return "\(cluster.settings.me.node) supports versions \(gate.announcedRange): upgrade it first"
         }
         for (node, announced) in currentDisks(cluster, records, now).mapValues({ announced(by: $0, cluster) }).sorted(
             by: { $0.key < $1.key })

@@ -78,9 +78,9 @@ struct DiskDamage: Sendable {
     mutating func setAsideIfMoved(
         _ id: JournalID, _ journals: inout JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
     ) {
-        guard case .setAside(let moved) = journals[id]?.role, journals[id]?.unfinished == 0 else { return }
+        guard case .setAside(let moved) = journals[id]?.role, journals[id]?.unfinishedMessageCount == 0 else { return }
         // If the target journal is gone, it has retired, so all its frames were committed.
-        if let moved, let target = journals[moved.journal], target.applied < moved.end { return }
+        if let moved, let target = journals[moved.journal], target.appliedOffset < moved.end { return }
         // Messages that an earlier process moved count as committed only once their new journal has been taken over.
         if journals.values.contains(where: { awaitsTakeover($0, cluster) }) { return }
         journals.remove(id)
@@ -91,7 +91,7 @@ struct DiskDamage: Sendable {
     /// Whether the journal had messages at start-up, and its takeover is not committed yet.
     private func awaitsTakeover(_ journal: HeldJournal, _ cluster: ClusterNode) -> Bool {
         if case .setAside = journal.role { return false }
-        if journal.hasRetire { return false }
+        if journal.hasRetireFrame { return false }
         return !journal.messages.isEmpty && cluster.phase(of: journal.id) ?? .takingOver == .takingOver
     }
 

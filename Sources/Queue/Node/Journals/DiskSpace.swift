@@ -17,8 +17,8 @@ struct DiskSpace: Sendable {
         (self.free, self.total, isKnown) = (free, total, true)
     }
 
-    func isBelowMark(_ configuration: NodeConfiguration) -> Bool {
-        configuration.isBelowMark(free: free, total: total)
+    func isBelowMinimumFree(_ configuration: NodeConfiguration) -> Bool {
+        configuration.isBelowMinimumFree(free: free, total: total)
     }
 
     mutating func setLow(_ isLow: Bool, _ turn: inout Turn) {
@@ -40,7 +40,7 @@ struct DiskSpace: Sendable {
         -> Bool
     {
         return isLow
-            || configuration.isBelowMark(free: ByteCount(bytes: free.bytes / 10 * 9), total: total)
+            || configuration.isBelowMinimumFree(free: ByteCount(bytes: free.bytes / 10 * 9), total: total)
             || cluster.journals[journal]?.replicas.contains {
                 peers.alive.contains($0) && cluster.gossip.text("disk", of: $0) == "low"
             }
@@ -50,7 +50,7 @@ struct DiskSpace: Sendable {
 
 extension NodeConfiguration {
     /// Whether a disk with this much free space is too full to accept new mail.
-    package func isBelowMark(free: ByteCount, total: ByteCount) -> Bool {
+    package func isBelowMinimumFree(free: ByteCount, total: ByteCount) -> Bool {
         let share = UInt64(Double(total.bytes) * minimumFreeShare)
         // A small disk might never have 2 GiB free, so only the percentage applies there. If the operator configured a minimum, the
         // percentage is 0 and that minimum always applies.

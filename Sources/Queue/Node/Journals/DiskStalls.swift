@@ -5,13 +5,13 @@ internal import Primitives
 struct DiskStalls: Sendable {
     /// When this node first learned of each stalled disk in the cluster.
     private(set) var since: [ReplicaID: Instant] = [:]
-    private var announced = ""
+    private var lastGossipValue = ""
 
     /// The new value for `Node.diskWaitKey`; nil if it has not changed.
     mutating func publish(_ watch: DiskWatch) -> [UInt8]? {
         let text = watch.isStalled ? Node.diskStalled : watch.expectedWait.map { "\($0.milliseconds)" } ?? ""
-        guard text != announced else { return nil }
-        announced = text
+        guard text != lastGossipValue else { return nil }
+        lastGossipValue = text
         return Array(text.utf8)
     }
 
@@ -25,14 +25,14 @@ struct DiskStalls: Sendable {
     ) -> DiskConditions {
         var disks = DiskConditions()
         if watch.isStalled { disks.stalled.insert(me) }
-        disks.ownWait = watch.expectedWait ?? .zero
-        disks.longestWait = disks.ownWait
+        disks.ownWriteLatency = watch.expectedWait ?? .zero
+        disks.slowestWriteLatency = disks.ownWriteLatency
         for peer in peers {
             guard let text = gossip.text(Node.diskWaitKey, of: peer) else { continue }
             if text == Node.diskStalled {
                 disks.stalled.insert(peer)
             } else if let wait = UInt32(text) {
-                disks.longestWait = max(disks.longestWait, min(.milliseconds(wait), limit))
+                disks.slowestWriteLatency = max(disks.slowestWriteLatency, min(.milliseconds(wait), limit))
             }
         }
         return disks

@@ -4,9 +4,9 @@ internal import Primitives
 ///
 /// It samples at each tick, so a write costs no more than setting a flag.
 struct DiskWatch: Sendable {
-    /// A disk counts as slow if `slowCount` waits of at least `longWait` each have ended within the last `slowWindow`.
+    /// A disk counts as slow if `longWaitsUntilSlow` waits of at least `longWait` each have ended within the last `slowWindow`.
     private static let longWait = Duration.milliseconds(500)
-    private static let slowCount = 3
+    private static let longWaitsUntilSlow = 3
     private static let slowWindow = Duration.seconds(30)
     /// How long a report of a full disk stays valid. The disk thread repeats it every second.
     private static let fullReportValidity = Duration.seconds(3)
@@ -20,13 +20,13 @@ struct DiskWatch: Sendable {
     /// How long writes have been pending without any of them completing.
     private(set) var waited = Duration.zero
     /// The part of `waited` that has passed since the disk thread last responded.
-    private(set) var silent = Duration.zero
+    private(set) var unresponsiveDuration = Duration.zero
     /// The last sample that found the disk stalled.
     private(set) var lastStalled: Instant?
     private(set) var isStalled = false
     /// The last sample, if it found writes pending.
     private var pendingAt: Instant?
-    /// The latest `slowCount` long waits, oldest first.
+    /// The latest `longWaitsUntilSlow` long waits, oldest first.
     private var longWaits: [(length: Duration, end: Instant)] = []
 
     mutating func recordWrite() { hasProgressed = true }
@@ -38,12 +38,13 @@ struct DiskWatch: Sendable {
 
     /// The median recent wait of a slow disk; nil if the disk is not slow.
     var slowWait: Duration? {
-        longWaits.count == DiskWatch.slowCount ? longWaits.map(\.length).sorted()[DiskWatch.slowCount / 2] : nil
+        longWaits.count == DiskWatch.longWaitsUntilSlow
+            ? longWaits.map(\.length).sorted()[DiskWatch.longWaitsUntilSlow / 2] : nil
     }
 
     /// The disk delay to allow for when claiming journals. A single very long wait counts too, so a node can start on a slow disk.
     var expectedWait: Duration? {
-        slowWait ?? longWaits.map(\.length).last { $0 >= DiskWatch.longWait * DiskWatch.slowCount }
+        slowWait ?? longWaits.map(\.length).last { $0 >= DiskWatch.longWait * DiskWatch.longWaitsUntilSlow }
     }
 
     /// - Parameter interval: The longest normal time between two ticks. A longer gap means that the whole process was paused or
@@ -53,17 +54,17 @@ struct DiskWatch: Sendable {
         if let pendingAt, isPending, !hasProgressed {
             let elapsed = min(now - pendingAt, interval)
             waited += elapsed
-            silent = hasResponded ? .zero : silent + elapsed
+            unresponsiveDuration = hasResponded ? .zero : unresponsiveDuration + elapsed
         } else {
             if waited >= DiskWatch.longWait, !isStalled {
-                longWaits = longWaits.suffix(DiskWatch.slowCount - 1) + [(min(waited, limit), now)]
+                longWaits = longWaits.suffix(DiskWatch.longWaitsUntilSlow - 1) + [(min(waited, limit), now)]
             }
-            (waited, silent) = (.zero, .zero)
+            (waited, unresponsiveDuration) = (.zero, .zero)
         }
         if let oldest = longWaits.first, now - oldest.end > DiskWatch.slowWindow { longWaits.removeFirst() }
         pendingAt = isPending ? now : nil
         (hasProgressed, hasResponded) = (false, false)
-        isStalled = silent >= limit
+        isStalled = unresponsiveDuration >= limit
         if isStalled { lastStalled = now }
     }
 
@@ -73,7 +74,7 @@ struct DiskWatch: Sendable {
         // Replication resumes before the node rejoins, and tests the disk: if writes stall again, the node stays withdrawn.
         if isWithdrawn { return now - lastStalled < lease || waited != .zero }
         // Wait one more lease: if the storage is shared, the other nodes announce their stalls by then, and no node withdraws.
-        return silent >= DiskWatch.stallLimit(lease: lease) + lease
+        return unresponsiveDuration >= DiskWatch.stallLimit(lease: lease) + lease
     }
 
     func problem(isWithdrawn: Bool) -> Problem? {
@@ -82,7 +83,7 @@ struct DiskWatch: Sendable {
             return Problem(
                 .diskStalled, severity: .degraded,
                 summary: isStalled
-                    ? "the disk has completed no write for \(silent.short)"
+                    ? "the disk has completed no write for \(unresponsiveDuration.short)"
                     : "the disk was stalled and has not yet proved that it works",
                 effect: "the node accepts no mail (451) and stores no copies",
                 automaticAction: isWithdrawn

@@ -20,7 +20,7 @@ struct Healer: Sendable {
     struct Pass {
         let owned: [JournalID]
         fileprivate let placement: Placement
-        fileprivate let maySingleGrow: Bool
+        fileprivate let mayReplicateSingleCopy: Bool
         fileprivate var copying: [JournalID]
         fileprivate var hasRoom = true
         fileprivate var loads: [ReplicaID: UInt64]?
@@ -30,7 +30,7 @@ struct Healer: Sendable {
     /// With many journals and nothing to copy, healing pauses until this time.
     private var pausedUntil = Instant(nanoseconds: .min)
 
-    private static let mostConcurrentCopies = 128
+    private static let maximumConcurrentCopies = 128
     /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`healingRounds` of its journals at once.
     private static let healingRounds = 16
 
@@ -38,7 +38,7 @@ struct Healer: Sendable {
 
     /// Returns the fraction of `cluster.healRate` to use, if it has changed.
     mutating func adaptRate(to acceptTimes: Histogram, during pass: Pass, at now: Instant) -> Double? {
-        pace.adapt(at: acceptTimes, isCopying: !pass.copying.isEmpty, now) ? pace.share : nil
+        pace.adapt(at: acceptTimes, isCopying: !pass.copying.isEmpty, now) ? pace.rateShare : nil
     }
 
     mutating func end(_ pass: Pass, hasManyJournals: Bool, at now: Instant) {
@@ -50,7 +50,7 @@ struct Healer: Sendable {
     {
         let owned = journals.all.filter { isEligibleForHealing($0, journals, cluster) }.sorted()
         let copying = owned.filter { cluster.journals[$0]?.owner?.joining != nil }
-        return Pass(owned: owned, placement: placement, maySingleGrow: maySingleGrow, copying: copying)
+        return Pass(owned: owned, placement: placement, mayReplicateSingleCopy: maySingleGrow, copying: copying)
     }
 
     func nextStep(
@@ -60,18 +60,18 @@ struct Healer: Sendable {
         guard let owner = cluster.journals[id]?.owner, mayChange(owner, cluster) else { return nil }
         let placement = pass.placement
         // Older releases assume that a journal which was opened with one replica never gets more.
-        let mayGrow = pass.maySingleGrow || cluster.journals[id]?.copy.isSetShrunk == true
-        func findLack() -> Placement.Lack? {
-            placement.lack(of: owner.replicas, successor: successor, maySingleGrow: mayGrow)
+        let mayGrow = pass.mayReplicateSingleCopy || cluster.journals[id]?.copy.isSetShrunk == true
+        func findLack() -> Placement.ReplicaVacancy? {
+            placement.vacancy(of: owner.replicas, successor: successor, maySingleGrow: mayGrow)
         }
         if let joining = owner.joining?.replica {
             guard let lack = findLack(), placement.isCandidate(joining) else { return .abandonCopy }
             // Remove the lost member before adding the new one. Otherwise, if the new one failed too, only two of four replicas
             // would be left, which is no majority.
             let isNext = owner.replicas.count < placement.replicas || lack.isMove
-            let set = isNext ? owner.replicas + [joining] : lack.rest
+            let set = isNext ? owner.replicas + [joining] : lack.remainingReplicas
             guard owner.isJoined(at: now.instant) || cluster.settings.has(.joiningVotes),
-                placement.mayBecome(set, owner)
+                placement.isSafeReplicaSet(set, owner)
             else {
                 return nil
             }
@@ -79,7 +79,7 @@ struct Healer: Sendable {
         }
         if let surplus = placement.surplus(of: owner.replicas, successor: successor) {
             let rest = owner.replicas.filter { $0 != surplus }
-            if placement.mayBecome(rest, owner) { return .shrink(to: rest) }
+            if placement.isSafeReplicaSet(rest, owner) { return .shrink(to: rest) }
         }
         guard pass.hasRoom, let lack = findLack() else { return nil }
         pass.hasRoom = mayCopy(id, beside: pass.copying, owned: pass.owned.count, journals, cluster)
@@ -99,7 +99,7 @@ struct Healer: Sendable {
         _ id: JournalID, beside copying: [JournalID], owned: Int, _ journals: JournalTable, _ cluster: ClusterNode
     ) -> Bool {
         if copying.isEmpty { return true }
-        guard copying.count < min(owned / Self.healingRounds, Self.mostConcurrentCopies) else { return false }
+        guard copying.count < min(owned / Self.healingRounds, Self.maximumConcurrentCopies) else { return false }
         let bytes = (copying + [id]).reduce(0) { $0 + (journals.usage(of: $1)?.compactedSize ?? journals.end(of: $1)) }
         return bytes <= cluster.settings.healRate / 4
     }
@@ -111,6 +111,6 @@ struct Healer: Sendable {
 
     private func mayChange(_ owner: JournalOwner, _ cluster: ClusterNode) -> Bool {
         if cluster.settings.has(.changeInTakeover) { return owner.phase != .retiring && owner.isChangeCommitted }
-        return cluster.settings.has(.changesTogether) ? owner.phase == .active : owner.mayChange
+        return cluster.settings.has(.changesTogether) ? owner.phase == .active : owner.mayChangeReplicaSet
     }
 }

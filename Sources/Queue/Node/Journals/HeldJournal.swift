@@ -5,7 +5,7 @@ internal import Routing
 internal import SMTP
 
 /// The action to take when a frame is committed.
-enum Pending: Sendable {
+enum CommitAction: Sendable {
     case opened
     case tookOver
     case accepted(MessageKey, since: Instant, LogEvent.Accepted)
@@ -14,7 +14,7 @@ enum Pending: Sendable {
     case attempt(ConnectionID, transaction: UInt64)
     case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, PendingAnswer?)
     indirect case command(MessageKey, Command.Verb, CommandRecord, PendingAnswer?)
-    indirect case kept(MessageKey, Record, PendingAnswer?)
+    indirect case keptMessageCount(MessageKey, Record, PendingAnswer?)
     case cursor(Ticket)
     case nothing
 }
@@ -57,25 +57,25 @@ struct HeldJournal: Sendable {
         let number: UInt64
         let end: UInt64
         /// The offset up to which frames have been read.
-        var reached: UInt64 = 0
+        var scannedOffset: UInt64 = 0
         /// The frames that were replicated during the scan. They are applied after it.
-        var later: [ScannedFrame] = []
+        var framesReplicatedDuringScan: [ScannedFrame] = []
     }
 
     let id: JournalID
     /// The index in `RecentAccepts` of the node that opened the journal.
-    private(set) var accepter = 0
+    private(set) var accepterIndex = 0
     /// The offset up to which the journal's accepts are recorded in `RecentAccepts`.
     private(set) var recordedAcceptsEnd: UInt64 = 0
     /// Whether this copy has the `retire` frame, which proves that all its accepts were committed.
-    private(set) var hasRetire = false
+    private(set) var hasRetireFrame = false
     private(set) var role = Role.replica
     /// The epoch of the frames that this node appends, and the offset of the next one (after `unwritten`).
     private(set) var epoch: UInt64 = 0
     private(set) var end: UInt64 = 0
     /// The offset up to which this node has acted on commits as the owner (Raft's `lastApplied`). It is kept when
     /// ownership ends.
-    var applied: UInt64 = 0
+    var appliedOffset: UInt64 = 0
     /// The frames appended in this turn, which are passed to the core in one batch.
     var unwritten: [UInt8] = []
     /// The messages whose accept frames are in `unwritten`.
@@ -83,11 +83,11 @@ struct HeldJournal: Sendable {
     /// Whether `unwritten` contains a frame that the core must interpret too.
     var hasClusterFrames = false
     /// The end offsets of the uncommitted frames, and the action that awaits each.
-    var ends = Deque<UInt64>()
-    var pending = Deque<Pending>()
-    var unfinished = 0
+    var uncommittedFrameEnds = Deque<UInt64>()
+    var pending = Deque<CommitAction>()
+    var unfinishedMessageCount = 0
     /// The number of finished messages that are kept until their upstream confirms delivery (`KeptMail`).
-    var kept = 0
+    var keptMessageCount = 0
     var answered = AnsweredOffsets()
     var usage = JournalUsage()
     var events = EventCollection()
@@ -114,7 +114,7 @@ struct HeldJournal: Sendable {
     init(_ id: JournalID) { self.id = id }
 
     /// The number of messages in the index, which a checkpoint must list.
-    var retained: Int { unfinished + kept }
+    var retainedMessageCount: Int { unfinishedMessageCount + keptMessageCount }
 
     var isOwned: Bool { if case .owner = role { true } else { false } }
 
@@ -122,7 +122,7 @@ struct HeldJournal: Sendable {
     mutating func append(_ count: Int) {
         precondition(isOwned, "only an owner appends")
         end += UInt64(count)
-        ends.append(end)
+        uncommittedFrameEnds.append(end)
     }
 
     mutating func takeUnwritten() -> Unwritten {
@@ -149,11 +149,11 @@ struct HeldJournal: Sendable {
 
     // MARK: What frames show
 
-    mutating func setAccepter(_ index: Int) { accepter = index }
+    mutating func setAccepter(_ index: Int) { accepterIndex = index }
     mutating func recordAccepts(upTo end: UInt64) { recordedAcceptsEnd = end }
     mutating func recordWriter(_ node: String) { lastWriter = node }
     mutating func seal() { isSealed = true }
-    mutating func retire() { hasRetire = true }
+    mutating func retire() { hasRetireFrame = true }
     mutating func beginStream() { openStreams += 1 }
 
     mutating func endStream() {
@@ -167,7 +167,7 @@ struct HeldJournal: Sendable {
         role = .owner
         self.epoch = epoch
         self.end = end
-        applied = 0
+        appliedOffset = 0
         // Reset an earlier epoch's collection barrier: it does not cover the messages that finished under other owners since.
         events.resetBarrier()
         wonAt = now
@@ -177,7 +177,7 @@ struct HeldJournal: Sendable {
     mutating func completeTakeover() {
         isTakenOver = true
         refused = []
-        usage.discardLooseBodies()
+        usage.discardUnreferencedBodies()
     }
 
     mutating func forgetPredecessor() { predecessor = .gone }
@@ -191,8 +191,8 @@ struct HeldJournal: Sendable {
     }
 
     /// Removes the action of the oldest frame whose commit this node will not see.
-    mutating func abandonPending() -> Pending? {
-        _ = ends.popFirst()
+    mutating func abandonPending() -> CommitAction? {
+        _ = uncommittedFrameEnds.popFirst()
         return pending.popFirst()
     }
 
@@ -210,14 +210,14 @@ struct HeldJournal: Sendable {
 
     mutating func forgetFrames() {
         isSealed = false
-        hasRetire = false
+        hasRetireFrame = false
         isTakenOver = false
         usage.restart()
         answered.forgetFrames()
     }
 
-    mutating func advanceScan(to offset: UInt64) { scan?.reached = offset }
-    mutating func applyAfterScan(_ frame: ScannedFrame) { scan?.later.append(frame) }
+    mutating func advanceScan(to offset: UInt64) { scan?.scannedOffset = offset }
+    mutating func applyAfterScan(_ frame: ScannedFrame) { scan?.framesReplicatedDuringScan.append(frame) }
     mutating func endScan() { scan = nil }
 
     // MARK: Salvage
@@ -229,7 +229,7 @@ struct HeldJournal: Sendable {
 
     /// One message has left this damaged journal.
     mutating func recordMove(to target: MovedTo) {
-        unfinished -= 1
+        unfinishedMessageCount -= 1
         role = .setAside(moved: target)
     }
 }

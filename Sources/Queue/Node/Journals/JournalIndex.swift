@@ -38,7 +38,7 @@ extension JournalTable {
     mutating func forgetIfFinished(
         _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
     ) {
-        guard queue[key].unfinished == 0 else { return }
+        guard queue[key].unfinishedRecipientCount == 0 else { return }
         if queue[key].keptCount > 0 {
             kept.setOnlyKept(true, key, &queue, &self)
         } else {
@@ -57,7 +57,7 @@ extension JournalTable {
                 forget(key, &queue, &waits, &kept, turn.now)
             }
         }
-        let listsFinished = retained.count > self[id]?.retained ?? 0
+        let listsFinished = retained.count > self[id]?.retainedMessageCount ?? 0
         self[id]?.usage.recordCheckpoint(frame.offset..<frame.end, listsFinished: listsFinished)
     }
 
@@ -66,17 +66,17 @@ extension JournalTable {
         _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
     ) {
         guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
-        if command.removal != nil { queue.recordCancellation(of: key) }
+        if command.restorableUntil != nil { queue.recordCancellation(of: key) }
         queue[key].fold(command, verb, upstream: upstream, now)
         forgetIfFinished(key, &queue, &waits, &kept, now)
     }
 
     /// The journals whose messages this node lists and counts: those that it owns, and those without a live owner.
-    func listed(at now: Now, _ cluster: ClusterNode) -> Set<JournalID> {
-        Set(all.filter { isListed($0, at: now, cluster) })
+    func journalsReportedHere(at now: Now, _ cluster: ClusterNode) -> Set<JournalID> {
+        Set(all.filter { isReportedHere($0, at: now, cluster) })
     }
 
-    private func isListed(_ id: JournalID, at now: Now, _ cluster: ClusterNode) -> Bool {
+    private func isReportedHere(_ id: JournalID, at now: Now, _ cluster: ClusterNode) -> Bool {
         if isOwned(id) { return true }
         guard let replica = cluster.journals[id] else { return true }
         // A copy outside the replica set may be outdated, since its journal may have retired without this disk.

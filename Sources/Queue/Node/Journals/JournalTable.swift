@@ -15,7 +15,7 @@ struct JournalTable: Sendable {
     /// The journal that takes new mail.
     private(set) var current: JournalID?
     /// Whether a majority of the current journal's replicas last reported enough disk space.
-    private(set) var hasRoom = true
+    private(set) var replicasHaveSpace = true
     /// The next journal for new mail, which is opened in advance, and when it was opened.
     private(set) var upcoming: JournalID?
     private(set) var openedAt = Instant(nanoseconds: 0)
@@ -32,7 +32,9 @@ struct JournalTable: Sendable {
     var all: [JournalID] { ids }
 
     func forEachCommitted(_ body: (JournalID, _ epoch: UInt64, _ end: UInt64) -> Void) {
-        for (id, key) in zip(ids, keys) where held[key].applied > 0 { body(id, held[key].epoch, held[key].applied) }
+        for (id, key) in zip(ids, keys) where held[key].appliedOffset > 0 {
+            body(id, held[key].epoch, held[key].appliedOffset)
+        }
     }
 
     /// Nil for a journal that is not held; assigning nil removes it. A modification moves the journal instead of
@@ -93,7 +95,7 @@ struct JournalTable: Sendable {
         if upcoming == id { upcoming = nil }
         guard current == id else { return }
         current = nil
-        hasRoom = true
+        replicasHaveSpace = true
     }
 
     mutating func recordWrite() { hasWritten = true }
@@ -101,7 +103,7 @@ struct JournalTable: Sendable {
 
     // MARK: The journal for new mail
 
-    mutating func opened(_ id: JournalID, at now: Instant) {
+    mutating func addUpcoming(_ id: JournalID, at now: Instant) {
         self[id] = HeldJournal(id)
         (upcoming, openedAt) = (id, now)
     }
@@ -138,7 +140,7 @@ struct JournalTable: Sendable {
     /// Clears the producer's state before the journal's frames are read again.
     mutating func forgetCursor(of id: JournalID) {
         let key = key(id)
-        held[key].producer = Producer(first: held[key].producer.first)
+        held[key].producer = Producer(initialCursor: held[key].producer.initialCursor)
         paused.remove(id)
     }
 
@@ -146,7 +148,7 @@ struct JournalTable: Sendable {
 
     func epoch(of id: JournalID) -> UInt64 { held[key(id)].epoch }
 
-    /// Appends a frame and returns its end offset. Call `follow` with the frame's commit action before appending
+    /// Appends a frame and returns its end offset. Call `followCommit` with the frame's commit action before appending
     /// another.
     ///
     /// - Precondition: The record fits a frame. The caller has limited the size of all external input in it (`queue.md`, 'Sizes').
@@ -198,14 +200,16 @@ struct JournalTable: Sendable {
         return held[key].end
     }
 
-    mutating func follow(_ id: JournalID, by pending: consuming Pending) { held[key(id)].pending.append(pending) }
+    mutating func followCommit(_ id: JournalID, by pending: consuming CommitAction) {
+        held[key(id)].pending.append(pending)
+    }
 
     /// Makes the frame that ends at `end` and all later frames count as committed together, once the last of them is committed.
     mutating func commitTogether(from end: UInt64, in id: JournalID) {
         let key = key(id)
-        for index in (0..<held[key].ends.count).reversed() {
-            guard held[key].ends[index] >= end else { return }
-            held[key].ends[index] = held[key].end
+        for index in (0..<held[key].uncommittedFrameEnds.count).reversed() {
+            guard held[key].uncommittedFrameEnds[index] >= end else { return }
+            held[key].uncommittedFrameEnds[index] = held[key].end
         }
     }
 
@@ -220,35 +224,35 @@ struct JournalTable: Sendable {
         index(id).map { held[keys[$0]].takeUnwritten() }
     }
 
-    mutating func committed(_ id: JournalID, upTo offset: UInt64) {
+    mutating func recordCommit(_ id: JournalID, upTo offset: UInt64) {
         let key = key(id)
-        held[key].applied = max(held[key].applied, offset)
+        held[key].appliedOffset = max(held[key].appliedOffset, offset)
     }
 
     /// Removes and returns the action of the next committed frame; nil if there is none.
-    mutating func popCommitted(of id: JournalID) -> Pending? {
+    mutating func popCommitted(of id: JournalID) -> CommitAction? {
         guard let index = index(id) else { return nil }
         let key = keys[index]
-        guard let end = held[key].ends.first, end <= held[key].applied else { return nil }
-        _ = held[key].ends.popFirst()
+        guard let end = held[key].uncommittedFrameEnds.first, end <= held[key].appliedOffset else { return nil }
+        _ = held[key].uncommittedFrameEnds.popFirst()
         return held[key].pending.popFirst()
     }
 
     /// Adds a message that was just put into the queue.
     mutating func add(_ message: MessageKey, size: UInt64, to id: JournalID, of queue: borrowing MessageQueue) {
         let key = key(id)
-        held[key].unfinished += 1
+        held[key].unfinishedMessageCount += 1
         held[key].usage.add(size: size)
         held[key].messages.append(message)
         // Drop the keys of finished messages once they are the majority.
-        if held[key].messages.count > 2 * held[key].retained + 1024 {
+        if held[key].messages.count > 2 * held[key].retainedMessageCount + 1024 {
             held[key].messages.removeAll { !queue.contains($0) }
         }
     }
 
     mutating func countFinished(size: UInt64, in id: JournalID) {
         let key = key(id)
-        held[key].unfinished -= 1
+        held[key].unfinishedMessageCount -= 1
         held[key].usage.finish(size: size)
     }
 
@@ -256,14 +260,14 @@ struct JournalTable: Sendable {
         body(&held[key(id)].answered)
     }
 
-    func unfinishedCount(in id: JournalID) -> Int { held[key(id)].unfinished }
+    func unfinishedCount(in id: JournalID) -> Int { held[key(id)].unfinishedMessageCount }
 
-    func retainedCount(in id: JournalID) -> Int { held[key(id)].retained }
+    func retainedCount(in id: JournalID) -> Int { held[key(id)].retainedMessageCount }
 
     mutating func countKept(_ change: Int, in id: JournalID) {
         let key = key(id)
-        held[key].kept += change
-        held[key].unfinished -= change
+        held[key].keptMessageCount += change
+        held[key].unfinishedMessageCount -= change
     }
 
     func hasMailWithEvents(_ id: JournalID) -> Bool { held[key(id)].events.hasMailWithEvents }
@@ -274,7 +278,7 @@ struct JournalTable: Sendable {
     func isFinished(_ id: JournalID) -> Bool {
         guard let index = index(id) else { return false }
         let key = keys[index]
-        guard held[key].isSealed, held[key].retained == 0, held[key].openStreams == 0 else { return false }
+        guard held[key].isSealed, held[key].retainedMessageCount == 0, held[key].openStreams == 0 else { return false }
         // While the index is being rebuilt, its counts are incomplete.
         return held[key].pending.isEmpty && held[key].scan == nil && held[key].producer.cursor.value.isEmpty
     }
@@ -282,7 +286,7 @@ struct JournalTable: Sendable {
     func isOwned(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].isOwned } ?? false }
 
     /// Whether the journal was taken over from another node and has delivered nothing since.
-    func isReclaimed(_ id: JournalID) -> Bool { held[key(id)].reclaimedFrom != nil }
+    func awaitsFirstDeliveryAfterTakeover(_ id: JournalID) -> Bool { held[key(id)].reclaimedFrom != nil }
 
     /// Whether the journal's index is being rebuilt.
     func isBeingScanned(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].scan != nil } ?? false }
@@ -291,7 +295,7 @@ struct JournalTable: Sendable {
     mutating func recordAccept(endingAt end: UInt64, in id: JournalID) -> Int? {
         guard let index = index(id), end > held[keys[index]].recordedAcceptsEnd else { return nil }
         held[keys[index]].recordAccepts(upTo: end)
-        return held[keys[index]].accepter
+        return held[keys[index]].accepterIndex
     }
 
     func end(of id: JournalID) -> UInt64 { held[key(id)].end }
@@ -299,32 +303,32 @@ struct JournalTable: Sendable {
     /// The appended bytes that are uncommitted or not yet on this node's disk, and therefore still in memory.
     func backlog(of id: JournalID, stored: UInt64) -> UInt64 {
         let key = key(id)
-        return held[key].end - min(held[key].applied, stored)
+        return held[key].end - min(held[key].appliedOffset, stored)
     }
 
     /// Appends a frame and returns its end offset. `pending` is carried out when the frame is committed.
     @discardableResult
-    mutating func append(_ record: Record, to id: JournalID, then pending: Pending) -> UInt64 {
+    mutating func append(_ record: Record, to id: JournalID, then pending: CommitAction) -> UInt64 {
         let end = append(record, to: id)
-        follow(id, by: pending)
+        followCommit(id, by: pending)
         return end
     }
 
     /// Updates whether a majority of the current journal's replicas has space for new mail (`architecture.md`, 'Storage
     /// rules').
     mutating func checkReplicaSpace(_ cluster: ClusterNode) {
-        hasRoom = true
+        replicasHaveSpace = true
         guard let current = current, let replicas = cluster.journals[current]?.replicas, replicas.count > 1
         else { return }
         let low = replicas.count { $0 != cluster.settings.me && cluster.gossip.text("disk", of: $0) == "low" }
-        hasRoom = replicas.count - low > replicas.count / 2
+        replicasHaveSpace = replicas.count - low > replicas.count / 2
     }
 
     /// Whether the journal needs a checkpoint. Replicas keep these timers too, so that a takeover does not delay the checkpoint.
     mutating func reviewCheckpoint(
         _ id: JournalID, _ cluster: ClusterNode, _ diskSpace: DiskSpace, _ configuration: NodeConfiguration, _ now: Now
     ) -> Bool {
-        guard var usage = usage(of: id), usage.finished > 0 else { return false }
+        guard var usage = usage(of: id), usage.finishedBytes > 0 else { return false }
         defer { self[id]?.usage = usage }
         let replica = cluster.journals[id]
         return usage.review(

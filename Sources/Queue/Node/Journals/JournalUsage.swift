@@ -7,17 +7,17 @@ struct JournalUsage: Sendable {
     private static let overhead: UInt64 = 512
 
     /// Estimated bytes of unfinished messages, and of those that finished since the last checkpoint.
-    private(set) var live: UInt64 = 0
-    private(set) var finished: UInt64 = 0
+    private(set) var unfinishedBytes: UInt64 = 0
+    private(set) var finishedBytes: UInt64 = 0
     /// The number of `body` frames that no accept refers to yet.
-    private var looseBodies = 0
+    private var unreferencedBodyCount = 0
     /// When a review first found a finished message, and first found the journal mostly finished.
     private var finishedSince: Instant?
     private var mostlyFinishedSince: Instant?
     /// When a checkpoint became due, and where the journal ended then.
-    private var due: (since: Instant, end: UInt64)?
+    private var checkpointDue: (since: Instant, end: UInt64)?
     /// Where the journal ended when prompt compaction was requested. A checkpoint after that offset fulfils the request.
-    private var urgentFrom: UInt64?
+    private var urgentCheckpointOffset: UInt64?
     /// The last checkpoint frame in this copy, and whether the copy is compacted up to it.
     private(set) var checkpoint: Range<UInt64>?
     private(set) var isCompacted = false
@@ -27,27 +27,27 @@ struct JournalUsage: Sendable {
     private(set) var hasGaps = false
 
     /// An estimate of the copy's size; nil unless it is compacted.
-    var compactedSize: UInt64? { isCompacted ? live &+ finished : nil }
+    var compactedSize: UInt64? { isCompacted ? unfinishedBytes &+ finishedBytes : nil }
 
-    var isUrgent: Bool { urgentFrom != nil && finished > 0 }
+    var isUrgent: Bool { urgentCheckpointOffset != nil && finishedBytes > 0 }
 
-    mutating func add(size: UInt64) { live &+= size &+ JournalUsage.overhead }
+    mutating func add(size: UInt64) { unfinishedBytes &+= size &+ JournalUsage.overhead }
 
     mutating func finish(size: UInt64) {
-        live &-= size &+ JournalUsage.overhead
-        finished &+= size &+ JournalUsage.overhead
+        unfinishedBytes &-= size &+ JournalUsage.overhead
+        finishedBytes &+= size &+ JournalUsage.overhead
     }
 
     /// Resets the counts before the journal's frames are read again.
-    mutating func restart() { (finished, looseBodies, checkpoint) = (0, 0, nil) }
+    mutating func restart() { (finishedBytes, unreferencedBodyCount, checkpoint) = (0, 0, nil) }
 
     /// Counts the content of a message that was never accepted as finished bytes.
-    mutating func discardStream() { finished += UInt64(Node.inlineLimit) }
+    mutating func discardStream() { finishedBytes += UInt64(Node.inlineLimit) }
 
     /// Counts the content of streams that were open at a takeover as finished bytes, because those streams are never accepted.
-    mutating func discardLooseBodies() {
-        if looseBodies > 0 { discardStream() }
-        looseBodies = 0
+    mutating func discardUnreferencedBodies() {
+        if unreferencedBodyCount > 0 { discardStream() }
+        unreferencedBodyCount = 0
     }
 
     /// - Parameter listsFinished: The checkpoint retains finished messages, so another one must follow.
@@ -55,9 +55,11 @@ struct JournalUsage: Sendable {
         // Messages that finished before `droppedBefore` are dropped: no checkpoint retains those finished before the previous one.
         let droppedBefore = listsFinished ? checkpoint?.lowerBound : frame.lowerBound
         (checkpoint, isCompacted, hasFailed) = (frame, false, false)
-        finished = listsFinished ? 1 : 0
-        (finishedSince, mostlyFinishedSince, due) = (nil, nil, nil)
-        if let urgentFrom, let droppedBefore, droppedBefore >= urgentFrom { self.urgentFrom = nil }
+        finishedBytes = listsFinished ? 1 : 0
+        (finishedSince, mostlyFinishedSince, checkpointDue) = (nil, nil, nil)
+        if let urgentCheckpointOffset, let droppedBefore, droppedBefore >= urgentCheckpointOffset {
+            self.urgentCheckpointOffset = nil
+        }
     }
 
     /// Advances the timers, and returns whether a checkpoint is due.
@@ -68,20 +70,20 @@ struct JournalUsage: Sendable {
         at now: Instant
     ) -> Bool {
         let isMostlyFinished =
-            finished >= max(live, settings.minimum.bytes) && isSealed
+            finishedBytes >= max(unfinishedBytes, settings.minimumFinishedSize.bytes) && isSealed
         let finishedSince = finishedSince ?? now
         self.finishedSince = finishedSince
         mostlyFinishedSince = isMostlyFinished ? mostlyFinishedSince ?? now : nil
         let isDue =
-            now - finishedSince >= settings.age
+            now - finishedSince >= settings.maximumFinishedAge
             || mostlyFinishedSince.map { now - $0 >= settings.delay } ?? false
-        due = isDue ? due ?? (now, end) : nil
+        checkpointDue = isDue ? checkpointDue ?? (now, end) : nil
         if isUrgent || (isMostlyFinished && isDiskLow) { return true }
         // On a nearly full disk, retry with a new checkpoint: it retains fewer messages, so its smaller compacted copy may fit.
         if hasFailed, !isCompacted, isDiskLow, now >= nextAttempt { return true }
-        guard let due, let owner else { return false }
-        return now - due.since >= settings.patience
-            || owner.replicas.allSatisfy { owner.acknowledged(by: $0) >= due.end }
+        guard let checkpointDue, let owner else { return false }
+        return now - checkpointDue.since >= settings.laggingReplicaTimeout
+            || owner.replicas.allSatisfy { owner.acknowledged(by: $0) >= checkpointDue.end }
     }
 
     /// The checkpoint up to which the copy should be compacted now.
@@ -100,8 +102,8 @@ struct JournalUsage: Sendable {
         }
     }
 
-    mutating func requestCheckpoint(after offset: UInt64) { urgentFrom = offset }
-    mutating func countFinished(bytes: UInt64) { finished += bytes }
-    mutating func countLooseBodies(_ change: Int) { looseBodies += change }
+    mutating func requestCheckpoint(after offset: UInt64) { urgentCheckpointOffset = offset }
+    mutating func countFinished(bytes: UInt64) { finishedBytes += bytes }
+    mutating func adjustUnreferencedBodyCount(_ change: Int) { unreferencedBodyCount += change }
     mutating func recordGap() { hasGaps = true }
 }

@@ -19,7 +19,7 @@ struct Members: Sendable {
     private var forgottenNames: Set<String> = []
 
     /// - Parameter announced: The values of `gossipKey`. They tell a new node of the members that it cannot reach.
-    mutating func count(alive: Set<String>, announced: Set<[UInt8]>) {
+    mutating func updateMajority(alive: Set<String>, announced: Set<[UInt8]>) {
         let names = announced.flatMap {
             $0.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) }
         }
@@ -44,7 +44,7 @@ struct Members: Sendable {
 
     mutating func review(_ cluster: inout ClusterNode, _ records: ClusterRecords, _ peers: SeenPeers, _ now: Now) {
         let disks = cluster.otherNodes + [cluster.settings.me]
-        cluster.describe(Members.gossipKey, Members.announcement(of: disks))
+        cluster.publishGossip(Members.gossipKey, Members.announcement(of: disks))
         recount(cluster, peers)
         read(records, about: disks, at: now.wall)
         place(in: cluster.zones)
@@ -52,10 +52,10 @@ struct Members: Sendable {
 
     mutating func recount(_ cluster: ClusterNode, _ peers: SeenPeers) {
         let alive =
-            peers.alive.filter { cluster.incarnation(of: $0) != nil || cluster.gossip.hasMoved($0) } + [
+            peers.alive.filter { cluster.incarnation(of: $0) != nil || cluster.gossip.hasVersionChanged($0) } + [
                 cluster.settings.me
             ]
-        count(
+        updateMajority(
             alive: Set(alive.map(\.node)),
             announced: Set(alive.compactMap { cluster.gossip.value(Members.gossipKey, of: $0) }))
     }

@@ -19,15 +19,15 @@ extension Node {
         switch effect {
         case .request(let request): turn.emit(.cluster(request))
         case .won(let journal, let epoch, _, let predecessor): becomeOwner(journal, epoch, predecessor)
-        case .committed(let journal, _, let offset): committed(journal, upTo: offset)
+        case .committed(let journal, _, let offset): handleCommit(journal, upTo: offset)
         case .lost(let journal, let epoch, let reason): loseOwnership(journal, epoch, reason)
-        case .replicated(let journal, _, let bytes, let frames): replicated(journal, bytes, frames)
-        case .unwound(let journal, let end): scanAgain(journal, upTo: end)
+        case .replicated(let journal, _, let bytes, let frames): applyReplicatedFrames(journal, bytes, frames)
+        case .truncated(let journal, let end): scanAgain(journal, upTo: end)
         case .retired(let journal): removeRetired(journal)
         case .lateOutcome(let outcome): lateOutcomeReceived(outcome)
         case .died(let peer): handleDeath(peer)
         case .reverted(let witness):
-            cluster.dateRevert(now.wall)
+            cluster.recordRevertTime(now.wall)
             damage.recordRevert(at: now.instant)
             turn.log(.diskReverted(witness: witness))
         case .asked(let peer, let ask): turn.emit(.asked(peer, ask))
@@ -53,20 +53,20 @@ extension Node {
         guard let replica = cluster.journals[id] else { return }
         journals[id]?.own(epoch: epoch, end: replica.copy.end, after: predecessor, at: turn.now.instant)
         if replica.copy.isEmpty {
-            journals[id]?.setAccepter(duplicates.accepts.number(of: configuration.replica))
+            journals[id]?.setAccepter(duplicates.accepts.accepterIndex(of: configuration.replica))
             let open = OpenRecord(
                 cluster: configuration.cluster, origin: configuration.replica, replicas: replica.replicas,
                 time: now.wall)
-            appendForCore(.open(open), to: id, then: .opened)
+            appendClusterFrame(.open(open), to: id, then: .opened)
         } else {
             // Only the first owner's commits answered clients.
-            if replica.copy.lastEpoch == 1 { journals[id]?.answered.observe(upTo: replica.settled) }
+            if replica.copy.lastEpoch == 1 { journals[id]?.answered.observe(upTo: replica.committedWhenCaughtUp) }
             // A takeover seals the journal.
             journals[id]?.seal()
             if let set = replica.owner?.replicas, set != replica.replicas {
-                appendForCore(.replicas(set), to: id)
+                appendClusterFrame(.replicas(set), to: id)
             }
-            appendForCore(
+            appendClusterFrame(
                 .takeover(TakeoverRecord(owner: configuration.replica, time: now.wall)), to: id, then: .tookOver)
         }
     }
@@ -83,7 +83,7 @@ extension Node {
         let isTransferred = transfers.end(id) != nil && reason == .released
         // Expect resubmissions, unless the journal was retired (`buried`) or transferred, in which case no client awaits a reply.
         if reason != .buried, !isTransferred {
-            duplicates.accepts.doubt(configuration.replica)
+            duplicates.accepts.expectResubmission(configuration.replica)
             if reason != .released { duplicates.reportLastAccepts(in: id, cluster, &turn) }
         }
         journals[id]?.discardUnwritten()
@@ -96,7 +96,7 @@ extension Node {
     }
 
     /// Cancels an action whose commit this node will not see, and responds to whoever waits for it.
-    private mutating func abandon(_ pending: Pending, in id: JournalID, _ epoch: UInt64) {
+    private mutating func abandon(_ pending: CommitAction, in id: JournalID, _ epoch: UInt64) {
         switch pending {
         case .accepted(let key, _, _):
             guard queue.contains(key), let ticket = queue[key].takeTicket() else { return }
@@ -108,7 +108,7 @@ extension Node {
         case .outcome(_, let record, _, _, let pendingAnswer):
             sendLateOutcomes(record, in: id, epoch)
             if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
-        case .command(_, _, _, let pendingAnswer), .kept(_, _, let pendingAnswer):
+        case .command(_, _, _, let pendingAnswer), .keptMessageCount(_, _, let pendingAnswer):
             if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
         case .cursor(let ticket): turn.emit(.recorded(ticket, refused: "The journal has changed its owner"))
         case .opened, .tookOver, .piece, .attempt, .nothing: break
@@ -118,10 +118,10 @@ extension Node {
     private mutating func removeRetired(_ id: JournalID) {
         journals.forgetMessages(of: id, &queue, &waits, &kept, now)
         // A copy without the `retire` frame may have had accepts that were never committed.
-        if journals[id]?.hasRetire == false { duplicates.accepts.cut(id, to: 0) }
+        if journals[id]?.hasRetireFrame == false { duplicates.accepts.truncate(id, to: 0) }
         journals.remove(id)
         transfers.forget(id)
-        duplicates.suspects.removeTwins(in: id)
+        duplicates.possibleDuplicates.removeTwins(in: id)
         turn.log(.retired(id))
     }
 
@@ -134,7 +134,7 @@ extension Node {
             journals[id]?.forgetPredecessor()
             guard cluster.isActive(id) else { continue }
             for key in journals.unfinished(in: id, queue) where queue.contains(key) && queue.hasOpenAttempt(key) {
-                for position in queue.undecided(key) {
+                for position in queue.recipientsWithOpenAttempt(key) {
                     queue[key].wait(position, until: now.instant)
                 }
                 if state == .serving { beginTry(key) }

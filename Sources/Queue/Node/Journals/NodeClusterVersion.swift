@@ -26,12 +26,13 @@ extension Node {
 
     /// Takes the next step towards a finalized version: marks the disk, or activates the version. Called on each heartbeat, and
     /// when the cluster records, the disk's mark or a peer's version change.
-    mutating func followVersion() {
+    mutating func advanceClusterVersion() {
         guard versions.gate.active < versions.gate.readable.upperBound else { return }
         versions.noticeExistingCluster(&cluster, &turn)
         if recovery.isOver, versions.isAutomaticVersionDue(cluster, records, configuration, now) {
             writeInternalRecords([
-                RecordWrite(key: RecordKey.version(VersionGate.automatic), value: Array(Node.ownName.utf8))
+                RecordWrite(
+                    key: RecordKey.version(VersionGate.autoFinalizeVersion), value: Array(Node.systemActorName.utf8))
             ])
         }
         versions.advance(cluster, records, configuration, &turn)
@@ -40,13 +41,13 @@ extension Node {
     mutating func diskMarked(_ version: UInt32) {
         versions.recordMark(version)
         versions.announce(&cluster)
-        followVersion()
+        advanceClusterVersion()
     }
 
     /// A peer's `Hello` reported this version as active.
-    mutating func versionHeard(_ version: UInt32) {
+    mutating func recordPeerVersion(_ version: UInt32) {
         versions.recordActive(atPeer: version)
-        followVersion()
+        advanceClusterVersion()
     }
 
 }

@@ -5,16 +5,16 @@ package import Primitives
 /// Settings for when finished messages are dropped from journals (`queue.md`, 'Compaction').
 package struct CompactionSettings: Hashable, Sendable {
     /// Any journal gets a checkpoint this long after the first of its messages finished.
-    package var age = RecentAccepts.memory
+    package var maximumFinishedAge = RecentAccepts.retention
     /// A sealed journal gets a checkpoint once most of its mail has been finished for this long. Most journals retire sooner.
     package var delay = Duration.seconds(5)
     /// How long a due checkpoint waits for a lagging replica. If that replica is still behind after compaction, it receives gaps in
     /// place of the dropped frames, and its message history lacks those frames.
-    package var patience = Duration.seconds(30)
-    /// A journal with less delivered or bounced mail than this gets no checkpoint before `age`.
-    package var minimum = ByteCount.kibibytes(16)
+    package var laggingReplicaTimeout = Duration.seconds(30)
+    /// A journal with less delivered or bounced mail than this gets no checkpoint before `maximumFinishedAge`.
+    package var minimumFinishedSize = ByteCount.kibibytes(16)
     /// The most messages that a checkpoint can list: what fits into a frame.
-    package var capacity = 65_000
+    package var maximumCheckpointMessages = 65_000
 }
 
 /// The owner of a journal appends checkpoints. Each replica compacts its own copy once a checkpoint is committed.
@@ -37,7 +37,7 @@ extension Node {
 
     /// Drops every message that is finished now from the journals that this node owns or takes over, without the usual delay.
     mutating func compactPromptly(ownedOnly: Bool) {
-        for id in journals.all where journals[id]?.usage.finished != 0 || journals.isBeingScanned(id) {
+        for id in journals.all where journals[id]?.usage.finishedBytes != 0 || journals.isBeingScanned(id) {
             if ownedOnly, journals[id]?.isOwned != true { continue }
             let end = cluster.journals[id]?.copy.end ?? 0
             journals[id]?.usage.requestCheckpoint(after: end)
@@ -60,7 +60,8 @@ extension Node {
         // The index must be complete, and no message may be half written: the checkpoint could not list it.
         guard held.isOwned, held.scan == nil, held.openStreams == 0 || has(.checkpointInStream) else { return false }
         // Keep salvaged messages' new frames until the damaged journal is set aside: after a restart they override the old ones.
-        return damage.journals.isEmpty && held.retained <= configuration.compaction.capacity
+        return damage.journals.isEmpty
+            && held.retainedMessageCount <= configuration.compaction.maximumCheckpointMessages
     }
 
     private mutating func appendCheckpoint(to id: JournalID) {
@@ -73,9 +74,9 @@ extension Node {
         if !usage.isUrgent, journals[id]?.isSealed == false {
             // Retain recent accepts, from which a restarted node recognises resubmissions. Never list a message that an earlier
             // checkpoint dropped: a replica with its accept, but a gap in place of its outcome, would take it for unfinished.
-            let recent = duplicates.accepts.remembered(
+            let recent = duplicates.accepts.recentMessageIDs(
                 in: id, after: usage.checkpoint?.upperBound ?? 0, at: now.instant)
-            retained.formUnion(recent.prefix(configuration.compaction.capacity - retained.count))
+            retained.formUnion(recent.prefix(configuration.compaction.maximumCheckpointMessages - retained.count))
         }
         // Compaction drops the attempts that implied it.
         journals.appendAnswered(upTo: journals.withAnsweredOffsets(in: id) { $0.end }, to: id, versions)

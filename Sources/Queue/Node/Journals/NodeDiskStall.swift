@@ -15,24 +15,24 @@ extension Node {
             isPending: cluster.isWaitingForDisk(), interval: cluster.settings.heartbeatInterval, limit: limit,
             at: now.instant)
         if diskWatch.isStalled != wasStalled { turn.log(wasStalled ? .diskResumed : .diskStalled) }
-        if let value = diskStalls.publish(diskWatch) { cluster.describe(Node.diskWaitKey, value) }
+        if let value = diskStalls.publish(diskWatch) { cluster.publishGossip(Node.diskWaitKey, value) }
 
         var disks = DiskStalls.conditions(
             of: configuration.replica, diskWatch, peers: peers.alive, cluster.gossip, limit: limit)
-        disks.isWithdrawn = shouldWithdraw(stalled: disks.stalled)
+        disks.suspendsLeaseRenewals = shouldWithdraw(stalled: disks.stalled)
         cluster.adapt(to: disks)
         diskStalls.update(stalled: disks.stalled, at: now.instant)
-        if disks.isWithdrawn, state == .serving {
+        if disks.suspendsLeaseRenewals, state == .serving {
             state = .stalled
             stopTakingWork()
             outbound.interruptBeforeDot(&turn)
-        } else if !disks.isWithdrawn, state == .stalled {
+        } else if !disks.suspendsLeaseRenewals, state == .stalled {
             serveAgain()
         }
     }
 
     private func shouldWithdraw(stalled: Set<ReplicaID>) -> Bool {
-        let isWithdrawn = cluster.settings.disks.isWithdrawn
+        let isWithdrawn = cluster.settings.disks.suspendsLeaseRenewals
         guard diskWatch.advisesWithdrawal(isWithdrawn: isWithdrawn, lease: configuration.lease, at: now.instant)
         else { return false }
         let working = peers.alive.subtracting(stalled)

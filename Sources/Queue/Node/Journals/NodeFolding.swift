@@ -18,7 +18,7 @@ extension Node {
             if duplicates.recordAccept(
                 accept, endingAt: frame.end, in: id, isDoubted: isFormer, &journals, versions, turn)
             {
-                duplicates.suspects.add(twin: accept.id, in: id)
+                duplicates.possibleDuplicates.add(twin: accept.id, in: id)
             }
         case .attempt(let attempt):
             guard let key = queue.key(of: attempt.message), queue[key].journal == id else { return }
@@ -34,8 +34,8 @@ extension Node {
                 fold(outcome, of: key)
             }
             if let notice = outcome.notice { fold(notice, in: id) }
-            if transfers.hasTurnover, outcome.results.contains(where: { $0.status == .delivered }) {
-                transfers.resetTurnover(of: id)
+            if transfers.hasTakeoverHistory, outcome.results.contains(where: { $0.status == .delivered }) {
+                transfers.resetTakeoverHistory(of: id)
             }
         case .hold(let command):
             if !has(.holdsForgotten) { journals.fold(command, .hold, in: id, &queue, &waits, &kept, now) }
@@ -43,13 +43,13 @@ extension Node {
         case .cancel(let command):
             journals.fold(command, .cancel, in: id, &queue, &waits, &kept, now)
             // A client that got 451 must be able to retry. Check the reason, because an operator can be named `baton` too.
-            if command.by == Node.ownName, command.reason == Node.uncommittedReason {
+            if command.by == Node.systemActorName, command.reason == Node.uncommittedReason {
                 duplicates.accepts.forget(command.message)
             }
         case .takeover(let takeover):
             transfers.recordTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: now.instant)
             journals[id]?.recordWriter(takeover.owner.node)
-            journals[id]?.usage.discardLooseBodies()
+            journals[id]?.usage.discardUnreferencedBodies()
             // A takeover seals the journal.
             journals[id]?.seal()
             for key in journals.unfinished(in: id, queue) where queue.hasOpenAttempt(key) {
@@ -57,9 +57,9 @@ extension Node {
             }
         case .seal: journals[id]?.seal()
         case .open(let open):
-            transfers.resetTurnover(of: id)
+            transfers.resetTakeoverHistory(of: id)
             journals[id]?.recordWriter(open.origin.node)
-            journals[id]?.setAccepter(duplicates.accepts.number(of: open.origin))
+            journals[id]?.setAccepter(duplicates.accepts.accepterIndex(of: open.origin))
         case .redirect(let command, let upstream):
             journals.fold(command, .redirect, in: id, upstream: upstream, &queue, &waits, &kept, now)
         case .discard(let command), .deferral(let command), .resend(let command, _):
@@ -73,7 +73,7 @@ extension Node {
         case .answered(let offset): journals[id]?.answered.record(upTo: offset)
         case .uncertain(let command): duplicates.fold(uncertain: command.message, &queue)
         case .gap: journals[id]?.usage.recordGap()
-        case .body: journals[id]?.usage.countLooseBodies(1)
+        case .body: journals[id]?.usage.adjustUnreferencedBodyCount(1)
         case .abort: journals[id]?.usage.discardStream()
         case .replicas, .position, .unknown: break
         }
@@ -81,7 +81,9 @@ extension Node {
 
     private mutating func fold(_ accept: AcceptRecord, in id: JournalID, frame: UInt64? = nil) {
         identifiers.raise(to: accept.id.ulid)
-        if case .pieces(_, let pieces) = accept.content { journals[id]?.usage.countLooseBodies(-pieces.count) }
+        if case .pieces(_, let pieces) = accept.content {
+            journals[id]?.usage.adjustUnreferencedBodyCount(-pieces.count)
+        }
         // A second accept of an id can only be a copy that was moved out of a damaged journal.
         if let known = queue.key(of: accept.id) { journals.forget(known, &queue, &waits, &kept, now) }
         var message = Message(accept, in: id, runs: accept.content.runs, frame: frame, at: now)
@@ -98,8 +100,8 @@ extension Node {
             queue[key].fold(result, from: outcome.upstream)
             switch result.status {
             case .delivered:
-                recallDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
-                if result.isKept { keep(position, of: key, for: outcome.upstream, since: outcome.time) }
+                restorePastDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
+                if result.isKeptForResend { keep(position, of: key, for: outcome.upstream, since: outcome.time) }
             case .failed, .expired: break
             case .deferred, .notSent, .unanswered:
                 let due = configuration.dueInstant(result.due, decidedAt: outcome.time, now)

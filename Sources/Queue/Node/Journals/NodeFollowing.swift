@@ -8,12 +8,12 @@ internal import Primitives
 /// In two rare cases the index is rebuilt from the file: when applied frames are truncated, and when an owner loses its journal,
 /// because an owner's index includes its tries in progress and its uncommitted frames.
 extension Node {
-    mutating func replicated(_ id: JournalID, _ bytes: [UInt8], _ frames: [FrameSummary]) {
+    mutating func applyReplicatedFrames(_ id: JournalID, _ bytes: [UInt8], _ frames: [FrameSummary]) {
         journals.add(id)
         var range = 0..<0
         for frame in frames {
             range = range.upperBound..<range.upperBound + frame.storedLength
-            guard let scanned = Frame.located(bytes, in: range, of: id, at: frame.offset) else {
+            guard let scanned = Frame.decodeWithoutContent(bytes, in: range, of: id, at: frame.offset) else {
                 turn.emit(
                     .cluster(.stop("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
                 return
@@ -38,27 +38,27 @@ extension Node {
         guard cluster.journals[id] != nil else { return }
         journals.add(id)
         journals[id]?.forgetFrames()
-        duplicates.suspects.removeTwins(in: id)
+        duplicates.possibleDuplicates.removeTwins(in: id)
         journals.forgetCursor(of: id)
         turn.emit(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
     }
 
-    mutating func scanned(_ id: JournalID, _ number: UInt64, _ frames: [ScannedFrame], isLast: Bool) {
+    mutating func applyScannedFrames(_ id: JournalID, _ number: UInt64, _ frames: [ScannedFrame], isLast: Bool) {
         guard journals[id]?.scan?.number == number else { return }
         for frame in frames {
             fold(frame, of: id)
             journals[id]?.advanceScan(to: frame.end)
         }
         guard isLast, let scan = journals[id]?.scan else { return }
-        guard scan.reached == scan.end else {
+        guard scan.scannedOffset == scan.end else {
             turn.emit(
                 .cluster(
-                    .stop("journal \(id): only \(scan.reached) of \(scan.end) bytes on disk are readable"))
+                    .stop("journal \(id): only \(scan.scannedOffset) of \(scan.end) bytes on disk are readable"))
             )
             return
         }
         journals[id]?.endScan()
-        for frame in scan.later { fold(frame, of: id) }
+        for frame in scan.framesReplicatedDuringScan { fold(frame, of: id) }
         // The takeover may have been committed during the scan.
         if cluster.isActive(id) { completeTakeover(id) }
     }

@@ -5,8 +5,8 @@ internal import Primitives
 /// (`protocol.md`, 'Drain and stop').
 extension Node {
     /// Starts or cancels an operator's drain. A node that accepts mail goes on serving until its clients have left.
-    mutating func followDrain(record: [UInt8]?) {
-        guard draining.follow(record) else { return }
+    mutating func applyDrainRequest(record: [UInt8]?) {
+        guard draining.updateRequestRecord(record) else { return }
         if let record {
             guard state == .serving, journals.current != nil else { return drain() }
             turn.emit(.drainRequested(record))
@@ -84,7 +84,7 @@ extension Node {
                 journals.appendAnswered(upTo: held.answered.end, to: id, versions)
                 guard journals[id]?.pending.isEmpty == true else { continue }
             }
-            draining.countReleased(held.retained)
+            draining.countReleased(held.retainedMessageCount)
             run(.release(id))
         }
         guard state == .draining, draining.haveSessionsEnded, journals.values.allSatisfy({ !$0.isOwned }) else {

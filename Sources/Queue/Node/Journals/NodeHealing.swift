@@ -16,9 +16,9 @@ extension Node {
             switch healer.nextStep(for: id, successor: transfers.successor(of: id), in: &pass, journals, cluster, now) {
             case .copy(let disk): run(.join(id, disk))
             case .abandonCopy: run(.join(id, nil))
-            case .shrink(let set): appendForCore(.replicas(set), to: id)
+            case .shrink(let set): appendClusterFrame(.replicas(set), to: id)
             case .add(let disk, let set, let bytes):
-                appendForCore(.replicas(set + [disk]), to: id)
+                appendClusterFrame(.replicas(set + [disk]), to: id)
                 turn.log(.copyMade(id, on: disk, bytes: bytes))
             case nil: break
             }
@@ -29,7 +29,8 @@ extension Node {
     func placement(at now: Now) -> Placement {
         Placement(
             configuration, otherNodes: cluster.otherNodes, gossip: cluster.gossip, records: records,
-            members: members, stalledSince: diskStalls.since, balancesZones: !has(.zonesUnbalanced), began: began,
+            members: members, stalledSince: diskStalls.since, balancesZones: !has(.zonesUnbalanced),
+            nodeStartedAt: began,
             at: now)
     }
 }

@@ -16,7 +16,7 @@ extension Node {
             damage.beginMoving(queue, &journals, cluster, &turn)
         }
         if let next = journals.upcoming, !journals.isOwned(next),
-            now.instant - journals.openedAt > Node.openingTimeout + cluster.settings.disks.allowance * 2
+            now.instant - journals.openedAt > Node.openingTimeout + cluster.settings.disks.extraGrantTimeout * 2
         {
             // The upcoming journal's replicas are not responding, so try other ones. If that journal opens later, it is retired.
             journals.dropUpcoming()
@@ -35,7 +35,7 @@ extension Node {
     private mutating func openJournal() {
         guard diskSpace.isKnown, !diskSpace.isLow, let replicas = replicasForNewJournal(now) else { return }
         let id = JournalID(identifiers.next(at: now.wall))
-        journals.opened(id, at: now.instant)
+        journals.addUpcoming(id, at: now.instant)
         run(.open(id, replicas))
     }
 
@@ -48,25 +48,25 @@ extension Node {
             live: live, loads: cluster.journalLoads, zones: cluster.zones, awaitsForgotten: has(.forgottenAwaited))
     }
 
-    func text(_ key: String, of peer: ReplicaID) -> String? {
+    func gossipText(_ key: String, of peer: ReplicaID) -> String? {
         cluster.gossip.text(key, of: peer)
     }
 
     /// Publishes this node's state and features by gossip. Peers use them to choose replicas.
     mutating func publishState() {
         versions.announce(&cluster)
-        cluster.describe("state", Array(state.rawValue.utf8))
-        cluster.describe("disk", Array((diskSpace.isLow ? "low" : "ok").utf8))
-        cluster.describe("zone", Array(configuration.zone.utf8))
+        cluster.publishGossip("state", Array(state.rawValue.utf8))
+        cluster.publishGossip("disk", Array((diskSpace.isLow ? "low" : "ok").utf8))
+        cluster.publishGossip("zone", Array(configuration.zone.utf8))
         // No peer reads this key, but status has shown it under `says` since 0.1.0.
-        cluster.describe("envelope", Array("1".utf8))
-        cluster.describe(Node.lastAcceptsKey, Array("1".utf8))
+        cluster.publishGossip("envelope", Array("1".utf8))
+        cluster.publishGossip(Node.lastAcceptsKey, Array("1".utf8))
     }
 
     // MARK: Appending
 
     /// Appends a frame that changes the core's state. The caller may query that next, so it is passed on at once.
-    mutating func appendForCore(_ record: Record, to id: JournalID, then pending: Pending = .nothing) {
+    mutating func appendClusterFrame(_ record: Record, to id: JournalID, then pending: CommitAction = .nothing) {
         journals.append(record, to: id, then: pending)
         journals.recordClusterFrame(in: id)
         flushAppendedFrames()
@@ -84,17 +84,17 @@ extension Node {
 
     // MARK: Committing
 
-    mutating func committed(_ id: JournalID, upTo offset: UInt64) {
+    mutating func handleCommit(_ id: JournalID, upTo offset: UInt64) {
         guard journals.isOwned(id) else { return }
-        journals.committed(id, upTo: offset)
-        while let pending = journals.popCommitted(of: id) { follow(pending, in: id) }
+        journals.recordCommit(id, upTo: offset)
+        while let pending = journals.popCommitted(of: id) { performCommitAction(pending, in: id) }
         retireIfFinished(id)
         for damaged in damage.journals { damage.setAsideIfMoved(damaged, &journals, cluster, &turn) }
     }
 
-    private mutating func follow(_ pending: Pending, in id: JournalID) {
+    private mutating func performCommitAction(_ pending: CommitAction, in id: JournalID) {
         switch pending {
-        case .opened: opened(id)
+        case .opened: handleJournalOpened(id)
         case .tookOver: completeTakeover(id)
         case .accepted(let key, let since, let logEvent): acceptCommitted(key, since: since, logEvent)
         case .piece(let stream, let bytes): turn.emit(.streamDurable(stream, bytes: bytes))
@@ -105,7 +105,7 @@ extension Node {
             outcomeCommitted(key, record, facts, notice: notice, ticket)
         case .command(let key, let verb, let record, let ticket):
             commandCommitted(key, verb, record, ticket)
-        case .kept(let key, let record, let pendingAnswer): keptCommitted(key, record, pendingAnswer)
+        case .keptMessageCount(let key, let record, let pendingAnswer): keptCommitted(key, record, pendingAnswer)
         case .cursor(let ticket):
             journals[id]?.producer.endRequest()
             turn.emit(.recorded(ticket, refused: nil))
@@ -113,7 +113,7 @@ extension Node {
         }
     }
 
-    private mutating func opened(_ id: JournalID) {
+    private mutating func handleJournalOpened(_ id: JournalID) {
         turn.log(.opened(id))
         ensureCurrentJournal()
         if let current = journals.current, current != id { rollIfFull() }
@@ -129,7 +129,7 @@ extension Node {
         guard let id = journals.current, state == .serving else { return }
         let limit = transfers.contains(id) ? 0 : configuration.journalLimit.bytes
         // Rotate at half of what a checkpoint can list. The other half is left for open streams, bounces and delay warnings.
-        let mostUnfinished = configuration.compaction.capacity / 2
+        let mostUnfinished = configuration.compaction.maximumCheckpointMessages / 2
         let (end, unfinished) = (journals.end(of: id), journals.retainedCount(in: id))
         if journals.upcoming == nil, end >= limit / 4 * 3 || unfinished >= mostUnfinished / 4 * 3 {
             openJournal()
@@ -149,7 +149,7 @@ extension Node {
             cluster.isActive(id)
         else { return }
         journals[id]?.seal()
-        appendForCore(.seal, to: id)
+        appendClusterFrame(.seal, to: id)
     }
 
     mutating func retireIfFinished(_ id: JournalID) {
@@ -158,7 +158,7 @@ extension Node {
         else {
             return
         }
-        appendForCore(.retire, to: id)
+        appendClusterFrame(.retire, to: id)
         journals[id]?.retire()
     }
 
@@ -167,7 +167,7 @@ extension Node {
     mutating func diskMeasured(free: ByteCount, total: ByteCount) {
         diskWatch.recordResponse()
         diskSpace.recordMeasurement(free: free, total: total)
-        setDiskLow(diskSpace.isBelowMark(configuration))
+        setDiskLow(diskSpace.isBelowMinimumFree(configuration))
         if diskSpace.isLow { removeCancelled() } else { ensureCurrentJournal() }
     }
 

@@ -17,7 +17,7 @@ extension Node {
     /// `baton node forget`: removes all disks of the named node from the cluster, except a live one that is not being removed.
     mutating func forget(_ ticket: Ticket, _ node: String, acceptsLoss: Bool) {
         func refuse(_ reason: String) { turn.emit(.recorded(ticket, refused: reason)) }
-        let known = cluster.acquainted.filter { $0.node == node }
+        let known = cluster.knownDisks.filter { $0.node == node }
         guard !known.isEmpty else { return refuse("\(replica.node) has never met \(node); ask another node") }
         let disks = known.subtracting(Set(cluster.live(at: now.instant)).subtracting(members.leaving)).sorted()
         guard !disks.isEmpty else { return refuse("\(node) is still running; run: baton node remove \(node)") }
@@ -37,14 +37,14 @@ extension Node {
 /// an owner again.
 extension Node {
     /// The value of a forgotten disk's record if the disk also no longer counts towards majorities.
-    private static let givenUp = Array("given up".utf8)
+    private static let lostDiskRecordValue = Array("given up".utf8)
 
-    mutating func giveUp(_ ticket: Ticket, _ disks: [ReplicaID]) {
+    mutating func declareDisksLost(_ ticket: Ticket, _ disks: [ReplicaID]) {
         let live = cluster.live(at: now.instant)
         if let alive = disks.first(where: live.contains) {
             return turn.emit(.recorded(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
         }
-        let writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Node.givenUp) }
+        let writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Node.lostDiskRecordValue) }
         record(ticket, writes, by: "", ignoringDeadNodes: true)
     }
 
@@ -53,9 +53,9 @@ extension Node {
     mutating func applyGivenUpDisks() {
         for id in cluster.journals.keys {
             let disks = (cluster.journals[id]?.replicas ?? []).filter {
-                records.value(RecordKey.forgotten($0), at: now.wall) == Node.givenUp
+                records.value(RecordKey.forgotten($0), at: now.wall) == Node.lostDiskRecordValue
             }
-            if !disks.isEmpty { run(.giveUp(id, Set(disks))) }
+            if !disks.isEmpty { run(.abandonDisks(id, Set(disks))) }
         }
     }
 }

@@ -23,7 +23,7 @@ extension Node {
         identifiers.raise(to: id.ulid)
     }
 
-    /// Applies one frame. Frames after damage are skipped here, and read again by `recovered`.
+    /// Applies one frame. Frames after damage are skipped here, and read again by `finishRecovery`.
     package mutating func recover(frame: ScannedFrame, of id: JournalID) {
         if recovery.append(frame, to: id) { fold(frame, of: id) }
     }
@@ -31,7 +31,7 @@ extension Node {
     /// Completes a journal's recovery after its file was read, and returns the repair that the file needs.
     ///
     /// - Parameter readAgain: Passes all frames once more, to salvage messages from a damaged file.
-    package mutating func recovered(
+    package mutating func finishRecovery(
         journal id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void
     ) rethrows -> Repair {
         let (repair, salvaged) = try recovery.planRepair(
@@ -63,7 +63,7 @@ extension Node {
             }
         }
         // This process has restarted, and other nodes may have too, so any recent 250 reply may have been lost.
-        duplicates.accepts.doubtAll()
+        duplicates.accepts.expectResubmissionOfAll()
         state = .serving
         publishState()
         applyRecords()
@@ -92,7 +92,7 @@ extension Node {
         if case .released = held.predecessor, !has(.releasedResent) {
             // The former owner's process is alive, and may still send late outcomes.
             for key in uncertain where queue.contains(key) {
-                for position in queue.undecided(key) {
+                for position in queue.recipientsWithOpenAttempt(key) {
                     queue[key].wait(position, until: now.instant + Node.lateOutcomeTimeout)
                 }
             }
@@ -100,7 +100,7 @@ extension Node {
         // Only a known refusal or twin can hold a message: the other clients may well have got their 250.
         var doubled = held.refused
         if !unanswered.isEmpty {
-            let twins = duplicates.accepts.withTwins(in: id, at: now.instant)
+            let twins = duplicates.accepts.duplicatedMessageIDs(in: id, at: now.instant)
             doubled.formUnion(twins.intersection(unanswered.filter { queue.contains($0) }.map { queue[$0].id }))
         }
         for key in keys
@@ -138,10 +138,10 @@ extension Node {
     mutating func logFirstDelivery(_ id: JournalID) {
         guard let held = journals[id] else { return }
         journals[id]?.recordFirstDelivery()
-        transfers.resetTurnover(of: id)
+        transfers.resetTakeoverHistory(of: id)
         let after = now.instant - held.wonAt
         turn.log(.reclaimed(id, after: after))
-        statistics.delivered(id, epoch: held.epoch, after: after)
+        statistics.recordFirstDelivery(id, epoch: held.epoch, after: after)
     }
 
     /// Marks recipients that may have been delivered as uncertain, and holds them if configured (`queue.md`,

@@ -5,7 +5,7 @@ internal import Primitives
 extension Node {
     /// At the first read error, releases the journal so that a node with another copy takes it over. If there is no such node, or
     /// the error recurs, holds the message for an operator instead of retrying it forever.
-    mutating func unreadable(_ id: JournalID, _ message: MessageID?, _ reason: String) {
+    mutating func handleReadError(_ id: JournalID, _ message: MessageID?, _ reason: String) {
         let isNew = damage.recordReadError(in: id, reason)
         if isNew { turn.log(.damage(id, at: 0, reason: reason)) }
         guard journals.isOwned(id) else { return }

@@ -21,7 +21,7 @@ extension JournalTable {
             return append(verb, command, to: Array(recipients[most...]), of: key, pendingAnswer, &queue, now)
         }
         let (frame, record) = queue[key].apply(verb, command, to: recipients, now)
-        if record.removal != nil { queue.recordCancellation(of: key) }
+        if record.restorableUntil != nil { queue.recordCancellation(of: key) }
         append(frame, to: queue[key].journal, then: .command(key, verb, record, pendingAnswer))
     }
 
@@ -34,7 +34,8 @@ extension JournalTable {
         _ key: MessageKey, _ recipients: [Int], reason: String, _ queue: inout MessageQueue, _ now: Now
     ) {
         append(
-            .hold, Command(.hold, queue[key].id, by: Node.ownName, reason: reason), to: recipients, of: key, nil,
+            .hold, Command(.hold, queue[key].id, by: Node.systemActorName, reason: reason), to: recipients, of: key,
+            nil,
             &queue, now)
     }
 
@@ -54,7 +55,7 @@ extension JournalTable {
         _ key: MessageKey, _ recipients: [Int], upstream: String, _ queue: inout MessageQueue, _ now: Now
     ) {
         let command = Command(
-            .redirect, queue[key].id, by: Node.ownName, reason: "redirected before the journal was damaged",
+            .redirect, queue[key].id, by: Node.systemActorName, reason: "redirected before the journal was damaged",
             upstream: upstream)
         append(.redirect, command, to: recipients, of: key, nil, &queue, now)
     }
@@ -74,7 +75,7 @@ extension JournalTable {
         from old: borrowing Message, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now
     ) {
         let unfinished = old.recipients.filter { !$0.isFinished }
-        let results = queue[key].inherit(unfinished, marks: old.marks, now)
+        let results = queue[key].inherit(unfinished, marks: old.matchedRoutes, now)
         for start in stride(from: 0, to: results.count, by: Settlement.recipientsPerOutcome) {
             let outcome = OutcomeRecord(
                 message: old.id, attempt: 0, time: now.wall, upstream: "", remote: "",
@@ -108,7 +109,7 @@ extension JournalTable {
 
     /// Called when the journal's `open` frame is committed.
     mutating func appendFirstCursor(to id: JournalID, _ queue: inout MessageQueue) {
-        guard let first = self[id]?.producer.takeFirst() else { return }
+        guard let first = self[id]?.producer.takeInitialCursor() else { return }
         append(first.cursor, to: id, first.ticket, &queue)
     }
 

@@ -5,19 +5,23 @@ internal import Primitives
 struct PastCommits: Sendable {
     private static let interval = Duration.seconds(4)
 
-    private var older: [JournalEpoch: UInt64] = [:]
-    private var newer: [JournalEpoch: UInt64] = [:]
+    private var previousCommitOffsets: [JournalEpoch: UInt64] = [:]
+    private var latestCommitOffsets: [JournalEpoch: UInt64] = [:]
     private var nextSample = Instant(nanoseconds: .min)
 
     mutating func sample(_ cluster: borrowing ClusterNode, at now: Instant) {
         guard now >= nextSample else { return }
-        (older, newer, nextSample) = (newer, [:], now + PastCommits.interval)
+        (previousCommitOffsets, latestCommitOffsets, nextSample) = (
+            latestCommitOffsets, [:], now + PastCommits.interval
+        )
         for id in cluster.journals.keys {
-            if let owner = cluster.journals[id]?.owner { newer[JournalEpoch(id, owner.epoch)] = owner.committed }
+            if let owner = cluster.journals[id]?.owner {
+                latestCommitOffsets[JournalEpoch(id, owner.epoch)] = owner.committed
+            }
         }
     }
 
     func isBehind(_ replica: ReplicaID, _ owner: JournalOwner) -> Bool {
-        owner.acknowledged(by: replica) < older[JournalEpoch(owner.journal, owner.epoch)] ?? 0
+        owner.acknowledged(by: replica) < previousCommitOffsets[JournalEpoch(owner.journal, owner.epoch)] ?? 0
     }
 }

@@ -4,9 +4,9 @@ internal import Primitives
 /// Decides where copies of journals belong, from the members' condition at one moment (`protocol.md`, 'Healing').
 struct Placement {
     /// A replica set that needs a member: the one to be replaced, if any, and those that stay.
-    struct Lack {
+    struct ReplicaVacancy {
         var lost: ReplicaID?
-        var rest: [ReplicaID]
+        var remainingReplicas: [ReplicaID]
         /// The member's copy is intact, so it stays until the new one has a vote.
         var isMove = false
     }
@@ -21,13 +21,13 @@ struct Placement {
     private let records: ClusterRecords
     private let members: Members
     private let stalledSince: [ReplicaID: Instant]
-    private let began: Instant
+    private let nodeStartedAt: Instant
     private let now: Now
 
     /// - Parameter began: When this node started.
     init(
         _ configuration: NodeConfiguration, otherNodes: [ReplicaID], gossip: Gossip, records: ClusterRecords,
-        members: Members, stalledSince: [ReplicaID: Instant], balancesZones: Bool, began: Instant, at now: Now
+        members: Members, stalledSince: [ReplicaID: Instant], balancesZones: Bool, nodeStartedAt: Instant, at now: Now
     ) {
         me = configuration.replica
         replicas = configuration.replicas
@@ -39,7 +39,7 @@ struct Placement {
         self.records = records
         self.members = members
         self.stalledSince = stalledSince
-        self.began = began
+        self.nodeStartedAt = nodeStartedAt
         self.now = now
     }
 
@@ -66,7 +66,7 @@ struct Placement {
         if isForgotten(member) || members.leaving.contains(member) { return true }
         // Count silence only from this node's own start.
         let silence = gossip.silence(of: member, at: now.instant) ?? .days(1)
-        return min(silence, now.instant - began) >= healAfter
+        return min(silence, now.instant - nodeStartedAt) >= healAfter
     }
 
     private func isLive(_ peer: ReplicaID) -> Bool {
@@ -94,10 +94,10 @@ struct Placement {
     func newSet(live: Set<ReplicaID>, loads: [ReplicaID: UInt64], zones: Zones, awaitsForgotten: Bool) -> [ReplicaID]? {
         var count = replicas
         if otherNodes.count + 1 < count, !awaitsForgotten {
-            let heardOf = gossip.known.filter { !isForgotten($0) }
+            let heardOf = gossip.knownNodes.filter { !isForgotten($0) }
             count = members.replicaCount(wanted: count, among: Set((otherNodes + heardOf).map(\.node)))
         }
-        let set = Opening.replicas(
+        let set = ReplicaPlacement.replicas(
             count: count, me: me, known: otherNodes,
             isAlive: { live.contains($0) && !isLeaving($0) },
             mayReturn: { !isLost($0) && !members.leaving.contains($0) }, load: { loads[$0] ?? 0 }, zones: zones)
@@ -106,24 +106,26 @@ struct Placement {
     }
 
     /// Whether a majority of this replica set is present, and the lease would stay valid with it.
-    func mayBecome(_ set: [ReplicaID], _ owner: JournalOwner) -> Bool {
+    func isSafeReplicaSet(_ set: [ReplicaID], _ owner: JournalOwner) -> Bool {
         set.count { isPresent($0) } > set.count / 2 && owner.wouldHoldLease(with: set, at: now.instant)
     }
 
     /// - Parameter successor: The node that the journal is being handed over to.
-    func lack(of set: [ReplicaID], successor: ReplicaID?, maySingleGrow: Bool) -> Lack? {
+    func vacancy(of set: [ReplicaID], successor: ReplicaID?, maySingleGrow: Bool) -> ReplicaVacancy? {
         guard set.count <= replicas else { return nil }
-        if let lost = set.first(where: { isLost($0) }) { return Lack(lost: lost, rest: set.filter { $0 != lost }) }
+        if let lost = set.first(where: { isLost($0) }) {
+            return ReplicaVacancy(lost: lost, remainingReplicas: set.filter { $0 != lost })
+        }
         if let successor, !set.contains(successor), set.count == replicas,
             let leaving = leastNeeded(of: set + [successor], besides: successor)
         {
-            return Lack(lost: leaving, rest: set.filter { $0 != leaving })
+            return ReplicaVacancy(lost: leaving, remainingReplicas: set.filter { $0 != leaving })
         }
         guard set.count == replicas else {
-            return maySingleGrow || set.count > 1 ? Lack(lost: nil, rest: set) : nil
+            return maySingleGrow || set.count > 1 ? ReplicaVacancy(lost: nil, remainingReplicas: set) : nil
         }
         guard successor == nil, let moving = memberToMove(of: set) else { return nil }
-        return Lack(lost: moving, rest: set.filter { $0 != moving }, isMove: true)
+        return ReplicaVacancy(lost: moving, remainingReplicas: set.filter { $0 != moving }, isMove: true)
     }
 
     private func memberToMove(of set: [ReplicaID]) -> ReplicaID? {
@@ -154,12 +156,12 @@ struct Placement {
 
     /// - Parameter loads: The number of copies on each disk, which is costly to count.
     func replacement(
-        for lack: Lack, _ owner: JournalOwner, successor: ReplicaID?, loads: () -> [ReplicaID: UInt64]
+        for lack: ReplicaVacancy, _ owner: JournalOwner, successor: ReplicaID?, loads: () -> [ReplicaID: UInt64]
     ) -> ReplicaID? {
         let isForZones = lack.isMove && lack.lost.map { members.leaving.contains($0) } == false
         let candidates = otherNodes.filter { peer in
             isCandidate(peer) && owner.mayJoin(peer, at: now.instant)
-                && !lack.rest.contains { $0.node == peer.node } && !owner.replicas.contains(peer)
+                && !lack.remainingReplicas.contains { $0.node == peer.node } && !owner.replicas.contains(peer)
                 && (!isForZones || members.zones.isImproved(owner.replicas, by: peer))
         }
         if let successor, !owner.replicas.contains(successor) {
@@ -167,8 +169,8 @@ struct Placement {
         }
         guard !candidates.isEmpty else { return nil }
         let loads = loads()
-        return Opening.replacement(
-            for: lack.lost, beside: lack.rest, among: candidates, load: { loads[$0] ?? 0 },
+        return ReplicaPlacement.replacement(
+            for: lack.lost, beside: lack.remainingReplicas, among: candidates, load: { loads[$0] ?? 0 },
             zones: members.zones)
     }
 }

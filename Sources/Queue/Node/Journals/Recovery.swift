@@ -14,7 +14,7 @@ package enum Repair: Hashable, Sendable {
 
 /// The journals found at start-up, kept until `start` passes them to the core.
 struct Recovery: Sendable {
-    struct Found: Sendable {
+    struct RecoveredJournal: Sendable {
         var promise: Promise?
         var copy = JournalCopy()
         var isRetired = false
@@ -22,13 +22,13 @@ struct Recovery: Sendable {
         var isTorn = false
     }
 
-    private var found: [JournalID: Found] = [:]
+    private var found: [JournalID: RecoveredJournal] = [:]
     /// The effects that `start` emits.
     private var effects: [NodeEffect] = []
     private(set) var isOver = false
 
     mutating func add(_ id: JournalID, promise: Promise?, isWhole: Bool) {
-        found[id] = Found(promise: promise)
+        found[id] = RecoveredJournal(promise: promise)
         found[id]?.copy.isWhole = isWhole
     }
 
@@ -41,7 +41,7 @@ struct Recovery: Sendable {
     }
 
     /// Logs the damage, and returns the journals, oldest first.
-    mutating func finish(_ turn: inout Turn) -> [(key: JournalID, value: Found)] {
+    mutating func finish(_ turn: inout Turn) -> [(key: JournalID, value: RecoveredJournal)] {
         isOver = true
         for effect in exchange(&effects, with: []) { turn.emit(effect) }
         return exchange(&found, with: [:]).sorted { $0.key < $1.key }
@@ -53,7 +53,7 @@ struct Recovery: Sendable {
         _ configuration: NodeConfiguration, _ turn: Turn
     ) rethrows -> (Repair, salvaged: SalvageReport?) {
         guard let fault = scan.damage else { return (.none, nil) }
-        if turn.has(.flipTakenForTorn), !scan.framesAfterDamage { return (.cut(to: scan.end, isMarked: false), nil) }
+        if turn.has(.flipTakenForTorn), !scan.hasFramesAfterDamage { return (.cut(to: scan.end, isMarked: false), nil) }
         effects.append(.log(.damage(id, at: fault.at, reason: fault.description)))
         damage.report("journal \(id): \(fault.description)")
         // Check the configuration too: a copy that has lost its `open` frame does not name its replicas.
@@ -63,7 +63,7 @@ struct Recovery: Sendable {
             return (.cut(to: scan.end, isMarked: true), nil)
         }
         // Do not truncate to nothing: no node would ever claim or retire the empty journal.
-        guard scan.framesAfterDamage || scan.end == 0 else { return (.cut(to: scan.end, isMarked: false), nil) }
+        guard scan.hasFramesAfterDamage || scan.end == 0 else { return (.cut(to: scan.end, isMarked: false), nil) }
         var salvage = Salvage()
         try readAgain { salvage.add($0) }
         let report = salvage.finish(scan, tail: .torn)

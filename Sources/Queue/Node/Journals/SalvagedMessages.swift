@@ -15,7 +15,7 @@ extension Message {
         }
         for recipient in salvaged.recipients {
             let position = Int(recipient.index)
-            recipients[position].tries = min(recipient.tries, Message.maximumCount)
+            recipients[position].tries = min(recipient.tries, Message.maximumAttemptCount)
             recipients[position].redirect = recipient.redirect ?? ""
             recipients[position].openAttempt = recipient.isUncertain ? 1 : 0
             if recipient.isHeld {
@@ -35,23 +35,27 @@ extension Message {
         record.isEightBit = isEightBit
         record.isInternationalized = isInternationalized
         record.messageIDField = messageIDField
-        record.concerns = concerns
+        record.originalMessageID = originalMessageID
         record.isUncertain = isUncertain
-        record.author = author
-        record.repeatedContent = repeatedContent
+        record.authorHash = fromAddressHash
+        record.repeatedContentHash = repeatedContent
         if let original {
             (record.user, record.clientAddress) = (original.user, original.clientAddress)
             record.headerFields = original.headerFields.filter { StoredField.archive.values(in: [$0]).isEmpty }
-            let own = recipients.prefix(original.ownRecipientCount).count { !$0.isFinished }
-            if own < record.recipients.count { record.headerFields.append(StoredField.archive.with(String(own))) }
+            let own = recipients.prefix(original.nonArchiveRecipientCount).count { !$0.isFinished }
+            if own < record.recipients.count {
+                record.headerFields.append(StoredField.archive.encodedField(String(own)))
+            }
         }
-        record.options = envelopeOptions.choosing(recipients.indices.filter { !recipients[$0].isFinished })
+        record.options = envelopeOptions.selectingRecipients(recipients.indices.filter { !recipients[$0].isFinished })
         return record
     }
 
     /// Takes over the former recipients' tries and due times, and returns the results that store them.
-    mutating func inherit(_ unfinished: [Recipient], marks: Router.Marks, _ now: Now) -> [Journal.RecipientResult] {
-        self.marks = marks
+    mutating func inherit(_ unfinished: [Recipient], marks: Router.ConditionMarks, _ now: Now) -> [Journal
+        .RecipientResult]
+    {
+        self.matchedRoutes = marks
         var results: [Journal.RecipientResult] = []
         for (position, recipient) in unfinished.enumerated() {
             recipients[position].openAttempt = recipient.openAttempt

@@ -11,7 +11,7 @@ extension JournalTable {
     )] {
         var found: [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] = []
         for id in all where cluster.isActive(id) && awaitsCollection(id, records, turn) && !isBeingScanned(id) {
-            guard let start = self[id]?.events.collected, let applied = self[id]?.applied else { continue }
+            guard let start = self[id]?.events.collectedOffset, let applied = self[id]?.appliedOffset else { continue }
             found.append((id, epoch(of: id), start..<max(start, min(applied, cluster.storedEnd(of: id)))))
         }
         return found
@@ -30,7 +30,7 @@ extension JournalTable {
     }
 
     func isCollected(_ id: JournalID, _ records: ClusterRecords, _ turn: Turn) -> Bool {
-        !awaitsCollection(id, records, turn) || self[id]?.events.collected ?? 0 >= end(of: id)
+        !awaitsCollection(id, records, turn) || self[id]?.events.collectedOffset ?? 0 >= end(of: id)
     }
 
     /// The finished messages that a checkpoint has to retain; nil if it must wait for the collector.
@@ -39,7 +39,7 @@ extension JournalTable {
     ) -> [(id: MessageID, size: UInt64)]? {
         guard awaitsCollection(id, records, turn) else { return [] }
         let end = end(of: id)
-        let room = configuration.compaction.capacity - retainedCount(in: id)
+        let room = configuration.compaction.maximumCheckpointMessages - retainedCount(in: id)
         return self[id]?.events.prepareCheckpoint(at: end, room: room)
     }
 }

@@ -28,8 +28,8 @@ struct ClockState: Sendable {
 
     /// Whether an age limit may be enforced. A grace period follows each start or clock jump, so that mail is retried first.
     func mayEnforce(_ limit: Duration, _ now: Now) -> Bool {
-        isAgreed && now.instant - began >= min(limit, WallTime.gracePeriod)
-            && steppedAt.map { now.instant - $0 >= WallTime.gracePeriod } ?? true
+        isAgreed && now.instant - began >= min(limit, WallTime.expiryGracePeriod)
+            && steppedAt.map { now.instant - $0 >= WallTime.expiryGracePeriod } ?? true
     }
 
     /// Rechecks an action planned for wall time `time` when its monotonic timer fires. Returns a new due time, or nil to proceed.

@@ -12,7 +12,7 @@ extension Waits {
         for position in due {
             let recipient = queue[key].recipients[position]
             let route = router.route(of: recipient, key, queue, rules, now)
-            if let opening = router.opening(route: route, after: now.wall) {
+            if let opening = router.nextWindowOpening(route: route, after: now.wall) {
                 queue[key].wait(position, forOpening: opening, now)
             } else {
                 open.append(position)
@@ -27,8 +27,8 @@ extension Waits {
         -> Bool
     {
         let (route, begun) = (queue.jobs[key].route, queue.jobs[key].begun)
-        guard !queue.jobs[key].hasBegun, router.opening(route: route, after: now.wall) != nil,
-            router.opening(route: route, after: begun) == nil
+        guard !queue.jobs[key].hasBegun, router.nextWindowOpening(route: route, after: now.wall) != nil,
+            router.nextWindowOpening(route: route, after: begun) == nil
         else { return false }
         let message = queue.jobs[key].message
         returnRecipients(of: key, to: message, &queue, now)

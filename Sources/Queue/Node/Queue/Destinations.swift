@@ -6,7 +6,7 @@ typealias ParkedKey = SlabKey
 
 /// Recipient domains that defer mail, and the messages that wait for them.
 ///
-/// A domain that defers `threshold` transactions in a row is *backed off*. It is **closed**, and its due recipients are
+/// A domain that defers `backOffThreshold` transactions in a row is *backed off*. It is **closed**, and its due recipients are
 /// *parked*: they have no job and occupy no lane. After a wait, one message is sent as a *probe*. If that is deferred,
 /// the domain closes for twice as long. If it succeeds, the domain **opens** with a window of two concurrent jobs,
 /// which doubles with each success until the domain is forgotten, and halves with each failure. Parked messages leave
@@ -14,24 +14,24 @@ typealias ParkedKey = SlabKey
 ///
 /// A relay host's deferral may be its own fault. New mail for such a domain is therefore let through, as `admitNew` describes.
 ///
-/// At most `limit` domains are tracked. At that limit, those that were never backed off are evicted.
+/// At most `maximumDomains` domains are tracked. At that limit, those that were never backed off are evicted.
 struct Destinations: Sendable {
     /// The number of consecutive deferred transactions that closes a domain.
-    static let threshold = 5
+    static let backOffThreshold = 5
     /// The bounds of the wait before a probe. `longestWait` applies even if the retry schedule has longer intervals.
     static let firstWait = Duration.seconds(5)
     static let longestWait = Duration.minutes(15)
     /// The time between two new messages that a relay host gets for a closed domain.
     static let newMailInterval = Duration.seconds(10)
     /// The largest window. A domain that reaches it is no longer restricted.
-    static let widest = 1024
+    static let maximumWindow = 1024
     /// The most domains that are tracked. Further ones are not backed off.
-    static let limit = 100_000
+    static let maximumDomains = 100_000
     /// An idle domain is forgotten this long after its last result.
-    static let memory = Duration.hours(1)
+    static let idleRetention = Duration.hours(1)
 
     enum Phase: Hashable, Sendable {
-        /// The domain has deferred mail, but fewer than `threshold` times.
+        /// The domain has deferred mail, but fewer than `backOffThreshold` times.
         case counting
         case closed(until: Instant)
         /// The domain may have this many jobs in progress. With 1, that job is the probe.
@@ -41,7 +41,7 @@ struct Destinations: Sendable {
     struct Destination: Sendable {
         /// In lower case.
         let domain: [UInt8]
-        let name: UInt64
+        let domainHash: UInt64
         var phase = Phase.counting
         /// The number of consecutive failures, and the time of the first.
         var failures = 0
@@ -57,11 +57,11 @@ struct Destinations: Sendable {
         var isRelayed = false
         /// The parked messages, and heaps of them by age for expiry and delay warnings.
         var parked = FairQueue<ParkedKey>()
-        var oldest: [MinimumHeap<Age>] = []
+        var parkedByAge: [MinimumHeap<Age>] = []
     }
 
     /// Selects one of a destination's heaps by age. Mail with the null sender has a separate lifetime.
-    enum Waiting: Int, CaseIterable { case withSender, withoutSender, unwarned }
+    enum AgeHeapKind: Int, CaseIterable { case withSender, withoutSender, unwarned }
 
     /// One message that waits for one destination.
     struct Parked: Sendable {
@@ -98,7 +98,7 @@ struct Destinations: Sendable {
     /// Open destinations that may have both parked mail and room in their window.
     private var ready = Deque<DestinationKey>()
     /// All destinations, in the order in which `makeRoom` checks them. Keys of forgotten ones are removed lazily.
-    private var known = Deque<DestinationKey>()
+    private var evictionOrder = Deque<DestinationKey>()
 
     var isEmpty: Bool { index.isEmpty }
     var count: Int { index.count }
@@ -106,14 +106,14 @@ struct Destinations: Sendable {
 
     // MARK: Queries
 
-    func known(_ address: Address) -> DestinationKey? {
+    func trackedDestination(_ address: Address) -> DestinationKey? {
         // If two domains have the same hash, only the first is tracked.
         guard let key = index[address.destinationKey], all[key].isFor(address.domain) else { return nil }
         return key
     }
 
     func backedOffDestination(_ address: Address) -> DestinationKey? {
-        guard let key = known(address), all[key].phase != .counting else { return nil }
+        guard let key = trackedDestination(address), all[key].phase != .counting else { return nil }
         return key
     }
 
@@ -125,7 +125,7 @@ struct Destinations: Sendable {
         return max(.zero, until - now)
     }
 
-    var waitedFor: [DestinationKey] {
+    var keysWithParkedMail: [DestinationKey] {
         var keys: [DestinationKey] = []
         all.forEach { key, destination in if !destination.parked.isEmpty { keys.append(key) } }
         return keys
@@ -139,19 +139,19 @@ struct Destinations: Sendable {
     ///   - isProbe: Whether the job counted against the destination's window.
     ///   - longest: The longest retry interval. Probes are no further apart, so parking never delays a lone message.
     ///   - spread: A random number from 0 to 1, for jitter.
-    mutating func failed(
+    mutating func recordDeferral(
         _ address: Address, _ reply: Reply, isRelayed: Bool = false, isProbe: Bool, longest: Duration, spread: Double,
         at now: Instant
     ) {
-        guard let key = known(address) ?? begin(address, reply, at: now) else { return }
-        if all[key].phase == .counting, now - all[key].lastHeard > Destinations.memory { all[key].failures = 0 }
+        guard let key = trackedDestination(address) ?? startTracking(address, reply, at: now) else { return }
+        if all[key].phase == .counting, now - all[key].lastHeard > Destinations.idleRetention { all[key].failures = 0 }
         if all[key].failures == 0 { all[key].since = now }
         all[key].failures += 1
         all[key].lastHeard = now
         all[key].lastReply = reply.shortened
         all[key].isRelayed = isRelayed
         switch all[key].phase {
-        case .counting where all[key].failures >= Destinations.threshold:
+        case .counting where all[key].failures >= Destinations.backOffThreshold:
             close(key, longest: longest, spread: spread, at: now)
         case .open(let window) where isProbe:
             if window > 1 {
@@ -173,16 +173,16 @@ struct Destinations: Sendable {
     }
 
     /// Records that the destination accepted or permanently rejected a message. Either proves that it works.
-    mutating func succeeded(_ address: Address, at now: Instant) {
-        guard let key = known(address) else { return }
+    mutating func recordSuccess(_ address: Address, at now: Instant) {
+        guard let key = trackedDestination(address) else { return }
         all[key].failures = 0
         all[key].lastHeard = now
         switch all[key].phase {
         case .counting: return forget(key)
         case .closed: all[key].phase = .open(2)
         case .open(let window):
-            if window >= Destinations.widest, all[key].parked.isEmpty { return forget(key) }
-            all[key].phase = .open(min(window * 2, Destinations.widest))
+            if window >= Destinations.maximumWindow, all[key].parked.isEmpty { return forget(key) }
+            all[key].phase = .open(min(window * 2, Destinations.maximumWindow))
         }
         all[key].wait = .zero
         makeReady(key)
@@ -206,10 +206,11 @@ struct Destinations: Sendable {
     ) -> ParkedKey {
         let entry = parked.insert(Parked(message: message, destination: key, handle: nil))
         parked[entry].handle = all[key].parked.append(entry, for: fairKey)
-        if all[key].oldest.isEmpty { all[key].oldest = Waiting.allCases.map { _ in MinimumHeap() } }
+        if all[key].parkedByAge.isEmpty { all[key].parkedByAge = AgeHeapKind.allCases.map { _ in MinimumHeap() } }
         let age = Age(accepted: accepted, key: entry)
-        all[key].oldest[hasSender ? Waiting.withSender.rawValue : Waiting.withoutSender.rawValue].insert(age)
-        if hasSender, !isWarned { all[key].oldest[Waiting.unwarned.rawValue].insert(age) }
+        all[key].parkedByAge[hasSender ? AgeHeapKind.withSender.rawValue : AgeHeapKind.withoutSender.rawValue].insert(
+            age)
+        if hasSender, !isWarned { all[key].parkedByAge[AgeHeapKind.unwarned.rawValue].insert(age) }
         if case .closed(let until) = all[key].phase, until <= now { all[key].phase = .open(1) }
         if all[key].parked.count == 1 { awaitProbe(key) }
         makeReady(key)
@@ -225,24 +226,24 @@ struct Destinations: Sendable {
     }
 
     /// The oldest message of this kind that is still parked for the destination.
-    mutating func oldest(_ waiting: Waiting, of key: DestinationKey) -> ParkedKey? {
-        guard all.contains(key), !all[key].oldest.isEmpty else { return nil }
-        while let first = all[key].oldest[waiting.rawValue].first {
+    mutating func oldest(_ waiting: AgeHeapKind, of key: DestinationKey) -> ParkedKey? {
+        guard all.contains(key), !all[key].parkedByAge.isEmpty else { return nil }
+        while let first = all[key].parkedByAge[waiting.rawValue].first {
             if parked.contains(first.key) { return first.key }
-            _ = all[key].oldest[waiting.rawValue].popFirst()
+            _ = all[key].parkedByAge[waiting.rawValue].popFirst()
         }
         return nil
     }
 
     /// Drops the heaps' entries of unparked messages once they are the majority.
     private mutating func compact(_ key: DestinationKey) {
-        for waiting in all[key].oldest.indices
-        where all[key].oldest[waiting].count > 2 * all[key].parked.count + 64 {
+        for waiting in all[key].parkedByAge.indices
+        where all[key].parkedByAge[waiting].count > 2 * all[key].parked.count + 64 {
             var kept = MinimumHeap<Age>()
-            while let age = all[key].oldest[waiting].popFirst() {
+            while let age = all[key].parkedByAge[waiting].popFirst() {
                 if parked.contains(age.key) { kept.insert(age) }
             }
-            all[key].oldest[waiting] = kept
+            all[key].parkedByAge[waiting] = kept
         }
     }
 
@@ -267,7 +268,7 @@ struct Destinations: Sendable {
         return ready.isEmpty ? probes.first?.at : Instant(nanoseconds: 0)
     }
 
-    /// Unparks the next message that may be tried now. It counts as in progress until `ended` is called.
+    /// Unparks the next message that may be tried now. It counts as in progress until `recordJobEnd` is called.
     mutating func release(at now: Instant) -> Parked? {
         while let probe = probes.first, probe.at <= now {
             _ = probes.popFirst()
@@ -291,12 +292,12 @@ struct Destinations: Sendable {
     }
 
     /// Counts a job against the window when `release` has not: a forced retry, or an additional job of a released message.
-    mutating func began(_ key: DestinationKey) {
+    mutating func recordJobStart(_ key: DestinationKey) {
         if all.contains(key) { all[key].inProgress += 1 }
     }
 
     /// Ends a job that counted as in progress. After an inconclusive probe, the next probe is due after the same wait as before.
-    mutating func ended(_ key: DestinationKey, hadEvidence: Bool, at now: Instant) {
+    mutating func recordJobEnd(_ key: DestinationKey, hadEvidence: Bool, at now: Instant) {
         guard all.contains(key) else { return }
         all[key].inProgress -= 1
         if !hadEvidence, all[key].phase == .open(1), all[key].inProgress == 0 {
@@ -321,34 +322,34 @@ struct Destinations: Sendable {
 
     // MARK: Tracking domains
 
-    private mutating func begin(_ address: Address, _ reply: Reply, at now: Instant) -> DestinationKey? {
+    private mutating func startTracking(_ address: Address, _ reply: Reply, at now: Instant) -> DestinationKey? {
         makeRoom(at: now)
         let name = address.destinationKey
-        guard index.count < Destinations.limit, index[name] == nil else { return nil }
+        guard index.count < Destinations.maximumDomains, index[name] == nil else { return nil }
         let domain = address.domain.map { $0 >= 0x41 && $0 <= 0x5a ? $0 | 0x20 : $0 }
         let key = all.insert(
-            Destination(domain: domain, name: name, since: now, lastHeard: now, lastReply: reply.shortened))
+            Destination(domain: domain, domainHash: name, since: now, lastHeard: now, lastReply: reply.shortened))
         index[name] = key
-        known.append(key)
+        evictionOrder.append(key)
         return key
     }
 
-    /// Checks a few destinations and forgets the idle, expired ones. At `limit`, also forgets idle ones that are not backed off.
+    /// Checks a few destinations and forgets the idle, expired ones. At `maximumDomains`, also forgets idle ones that are not backed off.
     private mutating func makeRoom(at now: Instant) {
-        var looks = index.count < Destinations.limit ? 2 : 8
-        while looks > 0, let key = known.popFirst() {
+        var looks = index.count < Destinations.maximumDomains ? 2 : 8
+        while looks > 0, let key = evictionOrder.popFirst() {
             guard all.contains(key) else { continue }
             looks -= 1
             let isIdle = all[key].parked.isEmpty && all[key].inProgress == 0
-            let isOld = now - all[key].lastHeard > Destinations.memory
-            let isEvictable = index.count >= Destinations.limit && all[key].phase == .counting
-            if isIdle, isOld || isEvictable { forget(key) } else { known.append(key) }
+            let isOld = now - all[key].lastHeard > Destinations.idleRetention
+            let isEvictable = index.count >= Destinations.maximumDomains && all[key].phase == .counting
+            if isIdle, isOld || isEvictable { forget(key) } else { evictionOrder.append(key) }
         }
     }
 
     private mutating func forget(_ key: DestinationKey) {
         guard let destination = all.remove(key) else { return }
-        index[destination.name] = nil
+        index[destination.domainHash] = nil
     }
 
     // MARK: Messages and failed probes
@@ -357,7 +358,7 @@ struct Destinations: Sendable {
     mutating func park(
         _ position: Int, of message: inout Message, _ key: MessageKey, at destination: DestinationKey, _ now: Instant
     ) {
-        let domain = all[destination].name
+        let domain = all[destination].domainHash
         let known = message.parkedEntry(at: domain) { parked.contains($0) && parked[$0].destination == destination }
         let entry =
             known
@@ -382,7 +383,9 @@ struct Destinations: Sendable {
 
     /// Counts a failed connection to an upstream as a try of the parked messages that have no other upstream.
     mutating func recordUpstreamFailure(_ reply: Reply, at time: WallTime) {
-        for key in waitedFor { add(FailedProbe(destination: key, reply: reply, begun: time, isCausedByUpstream: true)) }
+        for key in keysWithParkedMail {
+            add(FailedProbe(destination: key, reply: reply, begun: time, isCausedByUpstream: true))
+        }
     }
 }
 

@@ -10,7 +10,7 @@ struct DomainResults {
 
     /// A normal response for one recipient outweighs the deferrals of the others.
     mutating func add(_ result: SMTP.RecipientResult, for address: Address, deferral: Reply?) {
-        let works = result.isHeardOf
+        let works = result.provesDomainResponded
         guard works || deferral != nil else { return }
         if let known = positions[address.destinationKey] {
             if works { domains[known].deferral = nil }
@@ -29,7 +29,7 @@ struct DomainResults {
         guard case .deferred(let reply) = result.outcome,
             result.stage == .rcpt || result.stage == .data || result.stage == .finalDot
         else { return nil }
-        switch classify(reply).against {
+        switch classify(reply).attribution {
         case .destination, .domain: return reply
         case .pace where isDirect: return reply.hasRecipientStatus ? nil : reply
         case .pace: return provider == .other ? reply : nil
@@ -52,7 +52,7 @@ extension SMTP.RecipientResult {
     }
 
     /// Whether the domain responded: it accepted the message, or permanently rejected only this recipient or message.
-    fileprivate var isHeardOf: Bool {
+    fileprivate var provesDomainResponded: Bool {
         switch outcome {
         case .delivered: true
         case .failed(let reply): !reply.concernsUpstream(at: stage)

@@ -56,13 +56,13 @@ struct FairQueue<Element: Sendable>: Sendable {
 
     private var entries: [Entry] = []
     private var freeEntry = noSlot
-    /// The first two groups are `front` and `root`.
+    /// The first two groups are `frontGroupIndex` and `rootGroupIndex`.
     private var groups = [Group(), Group()]
     private var freeGroup = noSlot
     private var groupOf: [Path: Int32] = [:]
     /// The slot of the queue's only element, which is in no group. This is a fast path: most messages find the queue empty.
-    private var lone: Int32 = -1
-    private var loneKey = FairKey(user: 0, destination: 0)
+    private var soleElementSlot: Int32 = -1
+    private var soleElementKey = FairKey(user: 0, destination: 0)
     /// The number of the latest handle.
     private(set) var lastNumber: UInt32
     private(set) var count = 0
@@ -79,13 +79,13 @@ struct FairQueue<Element: Sendable>: Sendable {
     @discardableResult
     mutating func append(_ element: Element, for key: FairKey) -> Handle {
         let entry = insert(element)
-        if groups[root].first == noSlot, lone == noSlot {
-            lone = entry
-            loneKey = key
+        if groups[rootGroupIndex].first == noSlot, soleElementSlot == noSlot {
+            soleElementSlot = entry
+            soleElementKey = key
         } else {
-            if lone != noSlot {
-                link(lone, at: group(Path(key: loneKey, level: .destination)))
-                lone = noSlot
+            if soleElementSlot != noSlot {
+                link(soleElementSlot, at: group(Path(key: soleElementKey, level: .destination)))
+                soleElementSlot = noSlot
             }
             link(entry, at: group(Path(key: key, level: .destination)))
         }
@@ -96,29 +96,29 @@ struct FairQueue<Element: Sendable>: Sendable {
     @discardableResult
     mutating func prepend(_ element: Element) -> Handle {
         let entry = insert(element)
-        entries[Int(entry)].leaf = Int32(front)
-        let second = groups[front].first
+        entries[Int(entry)].leaf = Int32(frontGroupIndex)
+        let second = groups[frontGroupIndex].first
         entries[Int(entry)].next = second
-        if second == noSlot { groups[front].last = entry } else { entries[Int(second)].previous = entry }
-        groups[front].first = entry
+        if second == noSlot { groups[frontGroupIndex].last = entry } else { entries[Int(second)].previous = entry }
+        groups[frontGroupIndex].first = entry
         return Handle(slot: entry, number: entries[Int(entry)].number)
     }
 
     /// The element that `popFirst` would return.
     var first: Element? {
-        if groups[front].first != noSlot { return entries[Int(groups[front].first)].element }
-        if lone != noSlot { return entries[Int(lone)].element }
-        guard groups[root].first != noSlot else { return nil }
-        var group = root
+        if groups[frontGroupIndex].first != noSlot { return entries[Int(groups[frontGroupIndex].first)].element }
+        if soleElementSlot != noSlot { return entries[Int(soleElementSlot)].element }
+        guard groups[rootGroupIndex].first != noSlot else { return nil }
+        var group = rootGroupIndex
         repeat { group = Int(groups[group].first) } while groups[group].path.level != .destination
         return entries[Int(groups[group].first)].element
     }
 
     mutating func popFirst() -> Element? {
-        if groups[front].first != noSlot { return removeEntry(groups[front].first) }
-        if lone != noSlot { return removeEntry(lone) }
-        guard groups[root].first != noSlot else { return nil }
-        var group = root
+        if groups[frontGroupIndex].first != noSlot { return removeEntry(groups[frontGroupIndex].first) }
+        if soleElementSlot != noSlot { return removeEntry(soleElementSlot) }
+        guard groups[rootGroupIndex].first != noSlot else { return nil }
+        var group = rootGroupIndex
         repeat {
             let child = Int(groups[group].first)
             groups[group].first = groups[child].next
@@ -175,7 +175,7 @@ struct FairQueue<Element: Sendable>: Sendable {
     }
 
     private mutating func removeEntry(_ entry: Int32) -> Element? {
-        if entry == lone { lone = noSlot } else { unlink(entry) }
+        if entry == soleElementSlot { soleElementSlot = noSlot } else { unlink(entry) }
         let element = entries[Int(entry)].element.take()
         entries[Int(entry)].next = freeEntry
         freeEntry = entry
@@ -203,7 +203,7 @@ struct FairQueue<Element: Sendable>: Sendable {
         )
         if previous == noSlot { groups[Int(leaf)].first = next } else { entries[Int(previous)].next = next }
         if next == noSlot { groups[Int(leaf)].last = previous } else { entries[Int(next)].previous = previous }
-        if leaf != front, groups[Int(leaf)].first == noSlot { removeGroup(leaf) }
+        if leaf != frontGroupIndex, groups[Int(leaf)].first == noSlot { removeGroup(leaf) }
     }
 
     // MARK: Rings
@@ -211,7 +211,7 @@ struct FairQueue<Element: Sendable>: Sendable {
     /// Finds a group, or adds it at the end of its parent's round.
     private mutating func group(_ path: Path) -> Int32 {
         if let known = groupOf[path] { return known }
-        let parent = path.parent.map { group($0) } ?? Int32(root)
+        let parent = path.parent.map { group($0) } ?? Int32(rootGroupIndex)
         var new = Group(path: path, parent: parent)
         let slot = freeGroup == noSlot ? Int32(groups.count) : freeGroup
         if freeGroup == noSlot { groups.append(new) } else { freeGroup = groups[Int(slot)].next }
@@ -240,20 +240,20 @@ struct FairQueue<Element: Sendable>: Sendable {
         if groups[parent].first == slot { groups[parent].first = removed.next == slot ? noSlot : removed.next }
         groups[Int(slot)].next = freeGroup
         freeGroup = slot
-        if parent != root, groups[parent].first == noSlot { removeGroup(removed.parent) }
+        if parent != rootGroupIndex, groups[parent].first == noSlot { removeGroup(removed.parent) }
     }
 }
 
 /// The index of the leaf group for prepended elements, which are served before the round robin. It has no parent.
-private let front = 0
+private let frontGroupIndex = 0
 /// The index of the group that is the parent of all users.
-private let root = 1
+private let rootGroupIndex = 1
 /// The null value of a slot index.
 private let noSlot: Int32 = -1
 
 /// A case-insensitive 64-bit hash of a name (FNV-1a, then mixed). In a `FairKey`, a collision only makes two names
 /// share turns.
-func nameKey(_ bytes: some Sequence<UInt8>, kind: UInt8 = 0) -> UInt64 {
+func caseInsensitiveHash(_ bytes: some Sequence<UInt8>, kind: UInt8 = 0) -> UInt64 {
     var hash: UInt64 = 14_695_981_039_346_656_037 ^ UInt64(kind)
     for byte in bytes {
         let lower = byte >= 0x41 && byte <= 0x5a ? byte | 0x20 : byte

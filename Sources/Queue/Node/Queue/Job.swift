@@ -23,7 +23,7 @@ struct Job: Sendable {
     /// The upstreams that rejected the job in this try.
     private(set) var tried: Router.Mask = 0
     /// The upstreams that lack a capability which the message needs, such as SMTPUTF8.
-    private(set) var lacking: Router.Mask = 0
+    private(set) var incapableUpstreams: Router.Mask = 0
     /// Whether the job queues with the retries: it is not a first try, or it has had to wait.
     private(set) var isRetry: Bool
     /// When the try began.
@@ -33,12 +33,12 @@ struct Job: Sendable {
     private(set) var fairKey: FairKey
     private(set) var priority: Int8 = 0
     private(set) var place = Place.unplaced
-    /// The backed-off destination whose concurrency window this job counts against. `hasEvidence` says whether the job has shown
+    /// The backed-off destination whose concurrency window this job counts against. `hasDestinationResult` says whether the job has shown
     /// that destination to work or to defer.
     private(set) var backedOffDestination: DestinationKey?
-    private(set) var hasEvidence = false
+    private(set) var hasDestinationResult = false
     /// The job's position in its lane, while it is ready.
-    private(set) var standing = Lane.Standing.none
+    private(set) var queuePosition = Lane.QueuePosition.none
     /// Whether the job has had a transaction. The remainder of such a job goes ahead of other jobs.
     private(set) var hasBegun = false
     /// Whether this job has found a reused connection dead and was retried. A second dead connection counts as a rejection.
@@ -47,9 +47,9 @@ struct Job: Sendable {
     /// No upstream of the route offers SMTPUTF8, so the message may be converted to ASCII, which can break signatures.
     private(set) var mayDowngrade = false
     /// The failures that made the job fail over in this try.
-    @Rare private(set) var failures: [Failure]? = nil
+    @BoxedOptional private(set) var failures: [Failure]? = nil
     /// The upstreams that the job has left because they stalled.
-    private(set) var stalledAt: Router.Mask = 0
+    private(set) var stalledUpstreams: Router.Mask = 0
     /// Whether all rejections in this try were permanent.
     private(set) var isRefusedPermanently = true
     /// Whether the job holds a reservation of its upstream's limits.
@@ -59,23 +59,23 @@ struct Job: Sendable {
     /// How often the job was repeated in this try because of a concurrency limit.
     private(set) var concurrencyRetries: UInt8 = 0
     /// The rejection from the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
-    @Rare private(set) var lack: Reply? = nil
+    @BoxedOptional private(set) var missingCapabilityReply: Reply? = nil
     /// With direct delivery, set once the domain's hosts are known.
-    @Rare private(set) var direct: DirectTry? = nil
+    @BoxedOptional private(set) var direct: DirectTry? = nil
 }
 
 extension Job {
     // MARK: Queueing
 
     mutating func move(to place: Place) { self.place = place }
-    mutating func wait(at standing: Lane.Standing) { self.standing = standing }
+    mutating func wait(at standing: Lane.QueuePosition) { self.queuePosition = standing }
     mutating func moveToRetries() { isRetry = true }
     mutating func holdReservation() { hasReservation = true }
     mutating func releaseReservation() { hasReservation = false }
 
     mutating func leaveLane() {
         place = .unplaced
-        standing = .none
+        queuePosition = .none
     }
 
     // MARK: Recipients
@@ -128,7 +128,7 @@ extension Job {
     // MARK: Failover
 
     mutating func markTried(_ upstream: Int) { tried |= .only(upstream) }
-    mutating func avoid(stalled upstream: Int) { stalledAt |= .only(upstream) }
+    mutating func avoid(stalled upstream: Int) { stalledUpstreams |= .only(upstream) }
     mutating func forgetFailures() { failures = nil }
 
     /// Leaves an upstream out. It might have accepted the job, which therefore cannot bounce in this try.
@@ -145,11 +145,11 @@ extension Job {
     }
 
     mutating func recordMissingCapability(_ reply: Reply, at upstreams: Router.Mask) {
-        lacking |= upstreams
-        lack = reply
+        incapableUpstreams |= upstreams
+        missingCapabilityReply = reply
     }
 
-    mutating func forgetMissingCapabilities() { lacking = 0 }
+    mutating func forgetMissingCapabilities() { incapableUpstreams = 0 }
 
     mutating func allowDowngrade() {
         mayDowngrade = true
@@ -162,6 +162,6 @@ extension Job {
     mutating func forgetHosts() { direct = nil }
     mutating func learn(provider: ProviderID) { self.provider = provider }
     mutating func recordSourceFailure() { greylisting?.failedToConnect() }
-    mutating func recordEvidence() { hasEvidence = true }
-    mutating func leaveWindow() -> DestinationKey? { backedOffDestination.take() }
+    mutating func recordDestinationResult() { hasDestinationResult = true }
+    mutating func leaveDestinationWindow() -> DestinationKey? { backedOffDestination.take() }
 }

@@ -9,13 +9,13 @@ internal import SMTP
 struct JobGrouping: Hashable {
     let route: Int
     let provider: ProviderID
-    let counted: DestinationKey?
+    let backedOffDestination: DestinationKey?
     let isInternationalized: Bool
     /// The address has no ASCII form.
     let needsSMTPUTF8: Bool
     let greylisting: Greylisting?
     /// The upstreams that accepted this recipient but did not deliver it. A resend must not use them.
-    let failed: Router.Mask
+    let failedUpstreams: Router.Mask
 }
 
 /// Groups due recipients into jobs, and counts those against their destinations' windows.
@@ -25,7 +25,7 @@ extension Waits {
         of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime,
         _ queue: inout MessageQueue, _ router: inout Router, _ rules: MailRules, _ now: Now
     ) -> [JobKey] {
-        var isRetry = releasedBy != nil || queue[key].isBacklog
+        var isRetry = releasedBy != nil || queue[key].wasStalled
         var groups: [(grouping: JobGrouping, recipients: [UInt32])] = []
         var indices: [JobGrouping: Int] = [:]
         for position in recipients {
@@ -58,10 +58,11 @@ extension Waits {
         return JobGrouping(
             route: router.route(of: recipient, key, queue, rules, now),
             provider: router.providers.provider(of: address.domainKey),
-            counted: releasedBy ?? (destinations.isEmpty ? nil : destinations.backedOffDestination(address)),
+            backedOffDestination: releasedBy
+                ?? (destinations.isEmpty ? nil : destinations.backedOffDestination(address)),
             isInternationalized: address.isInternationalized,
             needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
-            failed: queue[key].wasResent && recipient.redirect.isEmpty
+            failedUpstreams: queue[key].wasResent && recipient.redirect.isEmpty
                 ? router.mask(of: recipient.failedUpstreams) : 0)
     }
 
@@ -73,25 +74,25 @@ extension Waits {
         let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
         let job = Job(
             message: key, recipients: recipients, route: grouping.route, generation: review.generation,
-            provider: grouping.provider, tried: grouping.failed, isRetry: isRetry,
+            provider: grouping.provider, tried: grouping.failedUpstreams, isRetry: isRetry,
             begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
             priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0,
-            backedOffDestination: grouping.counted,
+            backedOffDestination: grouping.backedOffDestination,
             greylisting: grouping.greylisting)
-        if let counted = grouping.counted, !isCounted { destinations.began(counted) }
+        if let counted = grouping.backedOffDestination, !isCounted { destinations.recordJobStart(counted) }
         return queue.add(job)
     }
 
     /// Removes a job and frees its place in its destination's window. Every job must end here.
     mutating func removeJob(_ key: JobKey, _ queue: inout MessageQueue, _ now: Now) {
         guard let job = queue.remove(job: key), let destination = job.backedOffDestination else { return }
-        destinations.ended(destination, hadEvidence: job.hasEvidence, at: now.instant)
+        destinations.recordJobEnd(destination, hadEvidence: job.hasDestinationResult, at: now.instant)
     }
 
     /// Stops counting a job against its destination's window, because its result says nothing about the destination.
     mutating func leaveDestinationWindow(_ job: JobKey, _ queue: inout MessageQueue, _ now: Now) {
-        if let destination = queue.jobs[job].leaveWindow() {
-            destinations.ended(destination, hadEvidence: true, at: now.instant)
+        if let destination = queue.jobs[job].leaveDestinationWindow() {
+            destinations.recordJobEnd(destination, hadEvidence: true, at: now.instant)
         }
     }
 

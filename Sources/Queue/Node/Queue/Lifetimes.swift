@@ -9,18 +9,20 @@ struct Lifetimes: Sendable {
     /// Nil if no delay warnings are sent.
     private var delayWarning: Duration?
     /// The minimum of all configured lifetimes and `delayWarning`.
-    private var shortest: Duration
+    private var shortestAgeLimit: Duration
 
     init(_ configuration: NodeConfiguration) {
         lifetime = configuration.lifetime
         nullSenderLifetime = configuration.nullSenderLifetime
         delayWarning = configuration.bounces.send ? configuration.delayWarning : nil
-        shortest = configuration.routes.compactMap(\.lifetime).reduce(min(lifetime, nullSenderLifetime), min)
-        if let delayWarning { shortest = min(shortest, delayWarning) }
+        shortestAgeLimit = configuration.routes.compactMap(\.lifetime).reduce(min(lifetime, nullSenderLifetime), min)
+        if let delayWarning { shortestAgeLimit = min(shortestAgeLimit, delayWarning) }
     }
 
     /// False while the message is too young to expire or need a warning on any route.
-    func mayBeOver(_ message: borrowing Message, _ now: Now) -> Bool { now.wall - message.start >= shortest }
+    func mayNeedExpiryOrWarning(_ message: borrowing Message, _ now: Now) -> Bool {
+        now.wall - message.earliestSendTime >= shortestAgeLimit
+    }
 
     /// - Parameter route: The route's own lifetime, if any. For null-sender mail, it can only shorten the lifetime.
     func lifetime(of message: borrowing Message, route: Duration?) -> Duration {
@@ -29,16 +31,16 @@ struct Lifetimes: Sendable {
     }
 
     /// Whether the message expires if the try that began at `begun` fails.
-    func isOver(_ message: borrowing Message, route: Duration?, begun: WallTime, _ clock: ClockState, _ now: Now)
+    func isExpired(_ message: borrowing Message, route: Duration?, begun: WallTime, _ clock: ClockState, _ now: Now)
         -> Bool
     {
         let limit = lifetime(of: message, route: route)
         // Use the earlier time, because the wall clock may have been wrong when the try began.
-        return min(begun, now.wall) - message.start >= limit && clock.mayEnforce(limit, now)
+        return min(begun, now.wall) - message.earliestSendTime >= limit && clock.mayEnforce(limit, now)
     }
 
     func isWarningDue(_ message: borrowing Message, _ clock: ClockState, _ now: Now) -> Bool {
         guard let delayWarning, !message.hasWarned, message.reversePath != nil else { return false }
-        return now.wall - message.start >= delayWarning && clock.mayEnforce(delayWarning, now)
+        return now.wall - message.earliestSendTime >= delayWarning && clock.mayEnforce(delayWarning, now)
     }
 }

@@ -21,16 +21,16 @@ struct Message: ~Copyable, Sendable {
     let id: MessageID
     let journal: JournalID
     /// The authenticated user's name, or else the client's address and port.
-    private let origin: String
+    private let userOrClientAddress: String
     let messageIDField: [UInt8]
     let accepted: WallTime
     private let storedSize: UInt32
     /// The byte distance from the content's first range to the accept frame; 0 unless that frame stores header fields.
-    private var acceptDistance: Int32 = 0
+    private var acceptFrameDistance: Int32 = 0
     /// The routes whose message-level conditions this message satisfies.
-    var marks: Router.Marks = 0
+    var matchedRoutes: Router.ConditionMarks = 0
     /// The upstreams whose rejection or block made the message wait for its next try.
-    var awaited: Router.Mask = 0
+    var awaitedUpstreams: Router.Mask = 0
     /// The upstreams on the routes of the message's stalled recipients.
     var stalledBy: Router.Mask = 0
     private var rareState: RareState?
@@ -43,25 +43,25 @@ struct Message: ~Copyable, Sendable {
     var isInUpstreamWaits = false
     var isInStalledMessages = false
     /// Whether a recipient waits for its route's delivery window to open.
-    var awaitsOpening = false
+    var awaitsDeliveryWindow = false
     /// Whether the message has been stalled. Its jobs then queue with the retries.
-    var isBacklog = false
+    var wasStalled = false
     let reversePath: Address?
     /// The number of transactions started.
     var attempts: UInt32 = 0
     /// A hash of its `From` address; 0 if that is unknown.
-    let author: UInt32
-    private let firstRun: ContentPiece
-    var unfinished: Int32
-    var jobs: Int32 = 0
+    let fromAddressHash: UInt32
+    private let firstByteRange: ContentPiece
+    var unfinishedRecipientCount: Int32
+    var jobCount: Int32 = 0
     /// Outcome and command frames that are appended and not committed.
-    var uncommitted: Int32 = 0
+    var uncommittedFrameCount: Int32 = 0
     /// The submission that still waits for its 250.
     var ticket: Ticket?
     private var traits: Traits = []
     /// Kept apart from `options`, so that a campaign with a priority needs no `RareState` per message.
     let priority: Int8?
-    /// See `AcceptRecord.repeatedContent`.
+    /// See `AcceptRecord.repeatedContentHash`.
     let repeatedContent: UInt32
     /// The cached segment that holds the accept frame, if any.
     var segment: RecentSegments.Key?
@@ -84,29 +84,31 @@ struct Message: ~Copyable, Sendable {
         if accept.isEightBit { traits.insert(.eightBit) }
         if accept.isInternationalized { traits.insert(.internationalized) }
         if !accept.user.isEmpty { traits.insert(.authenticated) }
-        if accept.clientAddress == AcceptRecord.restoreClient { traits.insert(.restored) }
+        if accept.clientAddress == AcceptRecord.restoreClientAddress { traits.insert(.restored) }
         messageIDField = accept.messageIDField
-        origin = accept.user.isEmpty ? accept.clientAddress : accept.user
+        userOrClientAddress = accept.user.isEmpty ? accept.clientAddress : accept.user
         // Copy the options first: capturing `accept` in a closure would copy the whole record.
         var options = accept.options
         priority = options.priority
         if priority != nil { options.priority = nil }
-        author = accept.author
-        repeatedContent = accept.repeatedContent
+        fromAddressHash = accept.authorHash
+        repeatedContent = accept.repeatedContentHash
         hasWarned = !accept.recipients.indices.contains { options.recipient($0).wants(.delay) }
         isScheduled = options.hold != nil
-        firstRun = runs.first ?? ContentPiece(offset: 0, count: 0)
+        firstByteRange = runs.first ?? ContentPiece(offset: 0, count: 0)
         isUncertain = accept.isUncertain
-        unfinished = Int32(clamping: accept.recipients.count)
-        if runs.count > 1 || accept.concerns != nil || !options.isEmpty {
+        unfinishedRecipientCount = Int32(clamping: accept.recipients.count)
+        if runs.count > 1 || accept.originalMessageID != nil || !options.isEmpty {
             rareState = RareState()
-            rareState?.laterRuns = Array(runs.dropFirst())
-            rareState?.concerns = accept.concerns
+            rareState?.laterByteRanges = Array(runs.dropFirst())
+            rareState?.originalMessageID = accept.originalMessageID
             rareState?.options = options
-            rareState?.start = options.release(accepted: accept.time)
+            rareState?.earliestSendTime = options.releaseTime(accepted: accept.time)
         }
         if !accept.headerFields.isEmpty {
-            if let frame { acceptDistance = Int32(exactly: Int64(bitPattern: frame &- firstRun.offset)) ?? 0 }
+            if let frame {
+                acceptFrameDistance = Int32(exactly: Int64(bitPattern: frame &- firstByteRange.offset)) ?? 0
+            }
             // Applications assign scheduled mail to a batch with the label `batch_id`.
             let labels = isScheduled ? StoredField.label.values(in: accept.headerFields) : []
             let batches =
@@ -138,16 +140,16 @@ struct Message: ~Copyable, Sendable {
     /// See `StoredField.silent`.
     var isSilent: Bool { traits.contains(.silent) }
     /// Whether Baton has written this bounce or warning itself.
-    var isOwnReport: Bool { reversePath == nil && (concerns != nil || clientAddress == Node.ownName) }
+    var isOwnReport: Bool { reversePath == nil && (originalMessageID != nil || clientAddress == Node.systemActorName) }
     private var hasUser: Bool { traits.contains(.authenticated) }
 
     /// The offset of the accept frame, for reading the stored header fields that the index omits; nil if the frame has none.
     var acceptFrame: UInt64? {
-        acceptDistance == 0 ? nil : firstRun.offset &+ UInt64(truncatingIfNeeded: acceptDistance)
+        acceptFrameDistance == 0 ? nil : firstByteRange.offset &+ UInt64(truncatingIfNeeded: acceptFrameDistance)
     }
 
     /// A position in the journal that orders messages as their accept frames are ordered.
-    var offset: UInt64 { firstRun.offset }
+    var offset: UInt64 { firstByteRange.offset }
 
     var list: String? { rareState?.list }
     var categories: MailCategories { rareState?.categories ?? MailCategories() }
@@ -166,34 +168,36 @@ struct Message: ~Copyable, Sendable {
 
     /// The send time to check on the wall clock. If the accepting clock was ahead, a relative delay uses only the monotonic clock.
     func requestedStart(_ now: Now) -> WallTime {
-        guard accepted > now.wall else { return start }
+        guard accepted > now.wall else { return earliestSendTime }
         guard case .until(let time) = options.hold else { return now.wall }
-        return start == accepted ? time : start
+        return earliestSendTime == accepted ? time : earliestSendTime
     }
 
     private func startInstant(_ now: Now) -> Instant {
-        now.instant + min(max(.zero, start - now.wall), start - accepted)
+        now.instant + min(max(.zero, earliestSendTime - now.wall), earliestSendTime - accepted)
     }
 
     /// The content's byte ranges in the journal, added header fields first.
-    var runs: [ContentPiece] { rareState.map { [firstRun] + $0.laterRuns } ?? [firstRun] }
+    var byteRanges: [ContentPiece] { rareState.map { [firstByteRange] + $0.laterByteRanges } ?? [firstByteRange] }
 
     /// The content's length in bytes, in wire form.
-    var contentCount: UInt64 { (rareState?.laterRuns ?? []).reduce(UInt64(firstRun.count)) { $0 + UInt64($1.count) } }
+    var contentByteCount: UInt64 {
+        (rareState?.laterByteRanges ?? []).reduce(UInt64(firstByteRange.count)) { $0 + UInt64($1.count) }
+    }
 
     /// The authenticated user's name; empty if there is none.
-    var userName: String { hasUser ? origin : "" }
+    var userName: String { hasUser ? userOrClientAddress : "" }
 
     /// The client's IP address; empty if the client authenticated.
-    var clientName: String { hasUser ? "" : IPAddress(client: origin)?.description ?? origin }
+    var clientName: String { hasUser ? "" : IPAddress(client: userOrClientAddress)?.description ?? userOrClientAddress }
 
     /// Like `clientName`, but with the port.
-    var clientAddress: String { hasUser ? "" : origin }
+    var clientAddress: String { hasUser ? "" : userOrClientAddress }
 
     /// A hash of the user, or else of the client's address without its port. It is much cheaper than `clientName`.
     var originKey: UInt64 {
         var (hash, withoutPort) = (UInt64(hasUser ? 1 : 2), UInt64?.none)
-        for byte in origin.utf8 {
+        for byte in userOrClientAddress.utf8 {
             if byte == UInt8(ascii: ":"), !hasUser { withoutPort = hash }
             hash = (hash ^ UInt64(byte)) &* 1_099_511_628_211
         }
@@ -201,16 +205,19 @@ struct Message: ~Copyable, Sendable {
     }
 
     /// The `FairKey.user`: a hash of the authenticated user, or else the sender's domain, or else the client.
-    var user: UInt64 {
-        if hasUser { return nameKey(origin.utf8, kind: 1) }
-        return reversePath.map { nameKey($0.domain, kind: 2) } ?? nameKey(origin.utf8, kind: 3)
+    var fairQueueUserHash: UInt64 {
+        if hasUser { return caseInsensitiveHash(userOrClientAddress.utf8, kind: 1) }
+        return reversePath.map { caseInsensitiveHash($0.domain, kind: 2) }
+            ?? caseInsensitiveHash(userOrClientAddress.utf8, kind: 3)
     }
 
     /// - Parameter destination: An `Address.destinationKey`, or 0 in a queue that has one destination.
-    func fairKey(to destination: UInt64) -> FairKey { FairKey(user: user, destination: destination, author: author) }
+    func fairKey(to destination: UInt64) -> FairKey {
+        FairKey(user: fairQueueUserHash, destination: destination, author: fromAddressHash)
+    }
 
     /// Identifies the sender in `RecentRefusals` and `OutlierDetector`.
-    var senderKey: UInt64 { reversePath?.senderKey(user: userName) ?? user }
+    var senderKey: UInt64 { reversePath?.senderKey(user: userName) ?? fairQueueUserHash }
 
     /// Whether the message was delivered to at least one recipient.
     var isSent: Bool { recipients.contains { $0.state == .finished(.delivered) } }
@@ -225,9 +232,9 @@ struct Message: ~Copyable, Sendable {
         let request = TransactionRequest(
             id: id, reversePath: reversePath ?? senderOfReports,
             recipients: chosen.map { recipients.read(Int($0)) { $0.address } },
-            size: contentCount,
+            size: contentByteCount,
             body: isEightBit ? .eightBit : .sevenBit, smtputf8: isInternationalized,
-            options: options.recipients.isEmpty ? options : options.choosing(chosen.lazy.map { Int($0) }))
+            options: options.recipients.isEmpty ? options : options.selectingRecipients(chosen.lazy.map { Int($0) }))
         return Transaction(request: request, message: self.id, attempt: attempt, content: content, recipients: chosen)
     }
 
@@ -242,25 +249,25 @@ struct Message: ~Copyable, Sendable {
             recipients[recipient].state = .waiting(until: startInstant(now))
         } else {
             isScheduled = false
-            start = min(start, max(time, accepted))
+            earliestSendTime = min(earliestSendTime, max(time, accepted))
         }
     }
 
-    mutating func finish(_ recipient: Int, _ finish: Recipient.Finish) {
+    mutating func finish(_ recipient: Int, _ finish: Recipient.FinalStatus) {
         guard !recipients.state(recipient).isFinished else { return }
         recipients[recipient].state = .finished(finish)
         recipients[recipient].openAttempt = 0
-        unfinished -= 1
+        unfinishedRecipientCount -= 1
     }
 
     /// A message with more recipients than this keeps an index of its parked entries, so that parking needs no linear search.
-    private static let mostSearchedRecipients = 32
+    private static let linearSearchRecipientLimit = 32
 
     /// The entry under which recipients at this domain (an `Address.destinationKey`) are already parked, if any.
     ///
     /// - Parameter fits: Whether an entry still exists and belongs to the domain's destination.
     func parkedEntry(at domain: UInt64, where fits: (ParkedKey) -> Bool) -> ParkedKey? {
-        guard recipients.count <= Message.mostSearchedRecipients else {
+        guard recipients.count <= Message.linearSearchRecipientLimit else {
             return rareState?.parkedEntries[domain].flatMap { fits($0) ? $0 : nil }
         }
         for index in recipients.indices {
@@ -271,7 +278,7 @@ struct Message: ~Copyable, Sendable {
 
     mutating func park(_ recipient: Int, at domain: UInt64, under entry: ParkedKey) {
         recipients[recipient].state = .parked(entry)
-        if recipients.count > Message.mostSearchedRecipients { ensureRareState().parkedEntries[domain] = entry }
+        if recipients.count > Message.linearSearchRecipientLimit { ensureRareState().parkedEntries[domain] = entry }
     }
 
     /// When the next recipient is due or a cancelled one is removed, whichever comes first.
@@ -294,11 +301,11 @@ extension Message {
     /// Rarely needed state, allocated on demand. Its message is its only owner, and is never copied.
     // Sendable: it is reachable only through its message.
     private final class RareState: @unchecked Sendable {
-        var laterRuns: [ContentPiece] = []
-        var concerns: MessageID?
+        var laterByteRanges: [ContentPiece] = []
+        var originalMessageID: MessageID?
         var options = EnvelopeOptions()
-        var start: WallTime?
-        @Rare var pendingCommand: PendingCommand? = nil
+        var earliestSendTime: WallTime?
+        @BoxedOptional var pendingCommand: PendingCommand? = nil
         var removals: [Int: Removal] = [:]
         /// The ids of the batches with which the message can be cancelled.
         var batches: [String] = []
@@ -309,7 +316,7 @@ extension Message {
         var keptCount: Int32 = 0
         var isOnlyKept = false
         var wasResent = false
-        var isMarked = false
+        var isMarkedPossibleDuplicate = false
     }
 
     private mutating func ensureRareState() -> RareState {
@@ -319,7 +326,7 @@ extension Message {
     }
 
     /// For a bounce or warning, the id of the original message.
-    var concerns: MessageID? { rareState?.concerns }
+    var originalMessageID: MessageID? { rareState?.originalMessageID }
 
     /// The envelope options that the client requested, except for `priority`.
     var options: EnvelopeOptions { rareState?.options ?? EnvelopeOptions() }
@@ -332,9 +339,9 @@ extension Message {
 
     /// The earliest time of delivery: acceptance, or the send time that the sender chose (RFC 4865). The lifetime
     /// starts here.
-    var start: WallTime {
-        get { rareState?.start ?? accepted }
-        set { ensureRareState().start = newValue }
+    var earliestSendTime: WallTime {
+        get { rareState?.earliestSendTime ?? accepted }
+        set { ensureRareState().earliestSendTime = newValue }
     }
 
     /// A command that waits for the message's running transactions to end.
@@ -361,9 +368,9 @@ extension Message {
     }
 
     /// Whether operators see it as uncertain. `isUncertain` covers only this message's own attempts.
-    var isPossibleDuplicate: Bool { isUncertain || rareState?.isMarked == true }
+    var isPossibleDuplicate: Bool { isUncertain || rareState?.isMarkedPossibleDuplicate == true }
 
-    mutating func markAsPossibleDuplicate() { ensureRareState().isMarked = true }
+    mutating func markAsPossibleDuplicate() { ensureRareState().isMarkedPossibleDuplicate = true }
 
     var hasRemovals: Bool { rareState?.removals.isEmpty == false }
 
@@ -374,7 +381,7 @@ extension Message {
     var restorable: [Int] { (rareState?.removals.keys.sorted() ?? []).filter { !recipients.state($0).isFinished } }
 
     /// Every unfinished recipient is cancelled.
-    var isCancelled: Bool { hasRemovals && restorable.count == Int(unfinished) }
+    var isCancelled: Bool { hasRemovals && restorable.count == Int(unfinishedRecipientCount) }
 
     /// Holds a recipient. If `time` is given, the recipient counts as cancelled and is removed at that time.
     mutating func hold(_ recipient: Int, removingAt time: Now?) {
@@ -394,11 +401,12 @@ extension Message {
 
 extension Address {
     /// A hash of the domain, which identifies it in `FairKey` and `Destinations`.
-    var destinationKey: UInt64 { nameKey(domain) }
+    var destinationKey: UInt64 { caseInsensitiveHash(domain) }
 
     /// A hash of a user and this sender's address. It leaves out any `+extension`, with which VERP makes each address unique.
     func senderKey(user: String) -> UInt64 {
-        nameKey(localPart.prefix { $0 != UInt8(ascii: "+") }, kind: 4) ^ destinationKey ^ nameKey(user.utf8, kind: 5)
+        caseInsensitiveHash(localPart.prefix { $0 != UInt8(ascii: "+") }, kind: 4) ^ destinationKey
+            ^ caseInsensitiveHash(user.utf8, kind: 5)
     }
 }
 

@@ -6,9 +6,9 @@ internal import SMTP
 /// How attempts, outcomes and commands change a message: on the owner as it decides them, and on replicas from their frames.
 extension Message {
     /// The cap on counts of attempts and tries read from a file, so that incrementing them cannot overflow.
-    static let maximumCount: UInt32 = 1 << 31
+    static let maximumAttemptCount: UInt32 = 1 << 31
 
-    func known(_ chosen: [UInt32]) -> [Int] {
+    func validRecipientIndices(_ chosen: [UInt32]) -> [Int] {
         chosen.map { Int($0) }.filter { $0 < recipients.count }
     }
 
@@ -49,7 +49,7 @@ extension Message {
         recipients[recipient].redirect = ""
         switch verdict {
         case .delivered: finish(recipient, .delivered)
-        case .failed, .givenUp: finish(recipient, .failed)
+        case .failed, .bouncedByOperator: finish(recipient, .failed)
         case .suppressed:
             result.isSuppressed = true
             finish(recipient, .failed)
@@ -57,7 +57,7 @@ extension Message {
         case .deferred:
             result.due = now.wall + wait
             recipients[recipient].state = .waiting(until: now.instant + wait)
-        case .withheld:
+        case .heldAfterRejection:
             result.isHeld = true
             recipients[recipient].state = .held
         case .unanswered:
@@ -113,8 +113,8 @@ extension Message {
             reason: command.reason.truncated(toBytes: Node.commandTextLimit))
         let isKept = verb == .cancel && command.keptFor != nil
         if isKept, let keptFor = command.keptFor {
-            record.removal = now.wall + keptFor
-            record.isPartial = chosen.count < Int(unfinished)
+            record.restorableUntil = now.wall + keptFor
+            record.isPartialRemoval = chosen.count < Int(unfinishedRecipientCount)
         }
         for recipient in chosen {
             switch verb {
@@ -127,7 +127,7 @@ extension Message {
             case .release, .restore, .retry, .bounce, .resend: release(recipient, record.time, now)
             }
         }
-        uncommitted += 1
+        uncommittedFrameCount += 1
         let frame: Record
         switch verb {
         case .hold: frame = .hold(record)
@@ -156,11 +156,11 @@ extension Message {
     mutating func awaitCommit(for submission: Ticket) { ticket = submission }
     mutating func takeTicket() -> Ticket? { ticket.take() }
     mutating func markCommitted() { isCommitted = true }
-    mutating func countAppendedFrame() { uncommitted += 1 }
+    mutating func countAppendedFrame() { uncommittedFrameCount += 1 }
 
     mutating func countCommittedFrame() {
-        assert(uncommitted > 0)
-        uncommitted -= 1
+        assert(uncommittedFrameCount > 0)
+        uncommittedFrameCount -= 1
     }
 
     /// No try begins until `endCommand`.
@@ -192,7 +192,7 @@ extension Message {
     // MARK: From frames
 
     mutating func fold(_ attempt: AttemptRecord) {
-        attempts = max(attempts, min(attempt.number, Self.maximumCount))
+        attempts = max(attempts, min(attempt.number, Self.maximumAttemptCount))
         isScheduled = false
         for recipient in attempt.recipients.lazy.map(Int.init) where recipient < recipients.count {
             recipients[recipient].openAttempt = attempt.number
@@ -206,7 +206,7 @@ extension Message {
         let position = Int(result.recipient)
         recipients[position].openAttempt = 0
         recipients[position].redirect = ""
-        recipients[position].tries = min(result.tries, Self.maximumCount)
+        recipients[position].tries = min(result.tries, Self.maximumAttemptCount)
         recipients[position].upstream = upstream
         switch result.status {
         case .delivered: finish(position, .delivered)
@@ -243,11 +243,11 @@ extension Message {
 
     mutating func fold(_ command: CommandRecord, _ verb: Command.Verb, upstream: String, _ now: Now) {
         // A wall clock jump must not extend the grace period before a cancelled message is removed.
-        let removal = command.removal.map {
+        let removal = command.restorableUntil.map {
             Now(instant: now.instant + min(max(.zero, $0 - now.wall), $0 - command.time), wall: $0)
         }
         let named =
-            command.recipients.isEmpty ? Array(recipients.indices) : known(command.recipients)
+            command.recipients.isEmpty ? Array(recipients.indices) : validRecipientIndices(command.recipients)
         for recipient in named where !recipients[recipient].isFinished {
             switch verb {
             case .hold:
@@ -263,7 +263,7 @@ extension Message {
 
     /// Queues a delivered recipient again, because `upstream` has not passed the message on.
     mutating func requeue(_ position: Int, _ command: CommandRecord, after upstream: String, _ now: Now) {
-        unfinished += 1
+        unfinishedRecipientCount += 1
         wasResent = true
         recipients[position].state = .waiting(until: now.instant)
         recipients[position].becomeDue(at: command.time)

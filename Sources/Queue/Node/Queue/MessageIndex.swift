@@ -26,8 +26,8 @@ extension MessageID {
     fileprivate static var tableBits: Int { 8 }
 
     /// Ids within a millisecond are consecutive (`ULIDGenerator`), so spread them by Fibonacci hashing (Knuth, §6.4).
-    fileprivate var spread: UInt64 { ulid.low &* 0x9e37_79b9_7f4a_7c15 }
-    fileprivate var table: Int { Int(spread >> (64 - MessageID.tableBits)) }
+    fileprivate var fibonacciHash: UInt64 { ulid.low &* 0x9e37_79b9_7f4a_7c15 }
+    fileprivate var table: Int { Int(fibonacciHash >> (64 - MessageID.tableBits)) }
 }
 
 /// Open addressing with linear probing (Knuth, 'The Art of Computer Programming' 3, §6.4). Removal shifts later entries
@@ -38,7 +38,7 @@ private struct Table: Sendable {
     private var count = 0
 
     func key(of id: MessageID, in messages: borrowing Slab<Message>) -> MessageKey? {
-        var place = home(of: id)
+        var place = homeSlot(of: id)
         while slots[place] != 0 {
             let key = messages.key(at: slots[place] - 1)
             if messages[key].id == id { return key }
@@ -49,7 +49,7 @@ private struct Table: Sendable {
 
     mutating func insert(_ key: MessageKey, in messages: borrowing Slab<Message>) {
         if count >= slots.count / 4 * 3 { grow(messages) }
-        var place = home(of: messages[key].id)
+        var place = homeSlot(of: messages[key].id)
         while slots[place] != 0 {
             guard messages[messages.key(at: slots[place] - 1)].id != messages[key].id else {
                 slots[place] = key.slot + 1
@@ -62,7 +62,7 @@ private struct Table: Sendable {
     }
 
     mutating func remove(_ key: MessageKey, in messages: borrowing Slab<Message>) {
-        var hole = home(of: messages[key].id)
+        var hole = homeSlot(of: messages[key].id)
         while slots[hole] != key.slot + 1 {
             if slots[hole] == 0 { return }
             hole = next(hole)
@@ -70,7 +70,7 @@ private struct Table: Sendable {
         count -= 1
         var place = next(hole)
         while slots[place] != 0 {
-            let distance = place &- home(of: messages[messages.key(at: slots[place] - 1)].id)
+            let distance = place &- homeSlot(of: messages[messages.key(at: slots[place] - 1)].id)
             if distance & (slots.count - 1) >= (place &- hole) & (slots.count - 1) {
                 slots[hole] = slots[place]
                 hole = place
@@ -89,7 +89,7 @@ private struct Table: Sendable {
 
     private func next(_ place: Int) -> Int { (place + 1) & (slots.count - 1) }
 
-    private func home(of id: MessageID) -> Int {
-        Int((id.spread << MessageID.tableBits) >> (64 - slots.count.trailingZeroBitCount))
+    private func homeSlot(of id: MessageID) -> Int {
+        Int((id.fibonacciHash << MessageID.tableBits) >> (64 - slots.count.trailingZeroBitCount))
     }
 }

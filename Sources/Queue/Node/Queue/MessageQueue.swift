@@ -14,7 +14,7 @@ struct MessageQueue: ~Copyable, Sendable {
 
     var count: Int { messages.count }
     /// The number of slots, including empty ones.
-    var places: Int { messages.places }
+    var slotCount: Int { messages.slotCount }
 
     func key(of id: MessageID) -> MessageKey? { index.key(of: id, in: messages) }
 
@@ -63,7 +63,7 @@ struct MessageQueue: ~Copyable, Sendable {
 
     /// Starting a try visits all of a message's recipients. A message with more recipients than this becomes due only at whole
     /// seconds, so that it is scanned once a second instead of once per transaction.
-    private static let manyRecipients = 1000
+    private static let coarseSchedulingThreshold = 1000
 
     /// Schedules the message for the time when its next recipient is due.
     mutating func schedule(_ key: MessageKey) {
@@ -72,7 +72,7 @@ struct MessageQueue: ~Copyable, Sendable {
 
     /// Schedules the message after one of its jobs has ended, without visiting the recipients of a large one.
     mutating func scheduleAfterJob(_ key: MessageKey, at now: Instant) {
-        if messages[key].recipients.count > MessageQueue.manyRecipients {
+        if messages[key].recipients.count > MessageQueue.coarseSchedulingThreshold {
             schedule(key, at: now)
         } else {
             schedule(key)
@@ -81,7 +81,7 @@ struct MessageQueue: ~Copyable, Sendable {
 
     private mutating func schedule(_ key: MessageKey, at time: Instant) {
         var at = time
-        if messages[key].recipients.count > MessageQueue.manyRecipients {
+        if messages[key].recipients.count > MessageQueue.coarseSchedulingThreshold {
             at = time + .nanoseconds(1_000_000_000 - time.nanoseconds % 1_000_000_000)
         }
         due.insert(DueEntry(at: at, id: messages[key].id, key: key))
@@ -116,8 +116,8 @@ struct MessageQueue: ~Copyable, Sendable {
     }
 
     /// Makes the message's waiting recipients due, so that their delivery windows are checked again.
-    mutating func endWaitForOpening(of key: MessageKey, _ now: Now) {
-        self[key].awaitsOpening = false
+    mutating func endWaitForDeliveryWindow(of key: MessageKey, _ now: Now) {
+        self[key].awaitsDeliveryWindow = false
         for position in self[key].recipients.indices {
             guard case .waiting = self[key].recipients[position].state else { continue }
             self[key].recipients[position].state = .waiting(until: now.instant)
@@ -132,15 +132,15 @@ struct MessageQueue: ~Copyable, Sendable {
     mutating func add(_ job: Job) -> JobKey {
         let key = jobs.insert(job)
         let message = jobs[key].message
-        messages[message].jobs += 1
+        messages[message].jobCount += 1
         for recipient in jobs[key].recipients { messages[message].recipients[Int(recipient)].state = .busy(key) }
         return key
     }
 
     mutating func remove(job key: JobKey) -> Job? {
         guard let job = jobs.remove(key) else { return nil }
-        assert(messages[job.message].jobs > 0)
-        messages[job.message].jobs -= 1
+        assert(messages[job.message].jobCount > 0)
+        messages[job.message].jobCount -= 1
         return job
     }
 
@@ -150,7 +150,7 @@ struct MessageQueue: ~Copyable, Sendable {
     }
 
     /// The waiting recipients that have an attempt of a former epoch without an outcome.
-    func undecided(_ key: MessageKey) -> [Int] {
+    func recipientsWithOpenAttempt(_ key: MessageKey) -> [Int] {
         messages[key].recipients.indices.filter { position in
             let recipient = messages[key].recipients[position]
             guard recipient.openAttempt != 0, case .waiting = recipient.state else { return false }
@@ -161,7 +161,8 @@ struct MessageQueue: ~Copyable, Sendable {
     func content(of message: borrowing Message) -> ContentReference {
         let segment = segments.segment(message.segment)
         return ContentReference(
-            journal: message.journal, frame: segment?.bytes, frameOffset: segment?.start ?? 0, runs: message.runs)
+            journal: message.journal, frame: segment?.bytes, frameOffset: segment?.start ?? 0,
+            byteRanges: message.byteRanges)
     }
 }
 

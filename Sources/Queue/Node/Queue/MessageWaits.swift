@@ -12,10 +12,10 @@ extension Message {
     mutating func wait(_ position: Int, forOpening opening: WallTime, _ now: Now) {
         wait(position, until: now.instant + (opening - now.wall))
         recipients[position].becomeDue(at: opening)
-        awaitsOpening = true
+        awaitsDeliveryWindow = true
     }
 
-    mutating func postpone(_ chosen: [UInt32], until due: Instant, _ reply: Reply, as delay: Recipient.Delay) {
+    mutating func postpone(_ chosen: [UInt32], until due: Instant, _ reply: Reply, as delay: Recipient.DelayCause) {
         undoTry(of: chosen, until: due)
         for recipient in chosen {
             recipients[Int(recipient)].lastReply = reply.description
@@ -28,14 +28,14 @@ extension Message {
 
     // MARK: Waiting for upstreams
 
-    mutating func awaitUpstreams(_ upstreams: Router.Mask) { awaited |= upstreams }
-    mutating func stopAwaitingUpstreams() { awaited = 0 }
+    mutating func awaitUpstreams(_ upstreams: Router.Mask) { awaitedUpstreams |= upstreams }
+    mutating func stopAwaitingUpstreams() { awaitedUpstreams = 0 }
     mutating func setInUpstreamWaits(_ isListed: Bool) { isInUpstreamWaits = isListed }
     mutating func setInStalledMessages(_ isListed: Bool) { isInStalledMessages = isListed }
 
     mutating func stall(_ chosen: [UInt32], awaiting upstreams: Router.Mask) {
         for recipient in chosen { recipients[Int(recipient)].state = .stalled }
-        isBacklog = true
+        wasStalled = true
         stalledBy |= upstreams
     }
 
@@ -49,7 +49,7 @@ extension Message {
 
     // MARK: Tries
 
-    mutating func match(routes: Router.Marks) { marks = routes }
+    mutating func match(routes: Router.ConditionMarks) { matchedRoutes = routes }
     mutating func countTry(of position: Int) { recipients[position].tries += 1 }
     mutating func uncountTry(of position: Int) { recipients[position].tries -= 1 }
 
@@ -58,7 +58,7 @@ extension Message {
     }
 
     /// Starts the time for which denied access causes no bounce, unless it is running.
-    mutating func beginGrace(of position: Int, at now: Instant) {
+    mutating func beginAccessDenialGrace(of position: Int, at now: Instant) {
         if recipients[position].accessRefused == nil { recipients[position].accessRefused = now }
     }
 }

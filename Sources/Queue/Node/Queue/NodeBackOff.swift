@@ -33,7 +33,7 @@ extension Node {
             // If the try must wait for a suppression lookup, it resumes with these recipients forced, so they are not parked again.
             guard isActive, !due.isEmpty, !suppressions.beginLookup(key, forcing: due, queue, configuration, &turn)
             else {
-                waits.destinations.ended(parked.destination, hadEvidence: true, at: now.instant)
+                waits.destinations.recordJobEnd(parked.destination, hadEvidence: true, at: now.instant)
                 continue
             }
             makeJobs(of: due, key, releasedBy: parked.destination)
@@ -43,7 +43,7 @@ extension Node {
     /// Counts a failed probe as a try of the parked messages: expires the oldest one if its lifetime has ended, or sends its delay
     /// warning if one is due. Returns false if no message needs either.
     private mutating func expireOrWarnOldest(_ probe: FailedProbe, budget: inout Int) -> Bool {
-        for waiting in Destinations.Waiting.allCases {
+        for waiting in Destinations.AgeHeapKind.allCases {
             guard let entry = waits.destinations.oldest(waiting, of: probe.destination) else { continue }
             let key = waits.destinations.parked[entry].message
             budget -= queue.searchCost(of: key)
@@ -52,7 +52,7 @@ extension Node {
                 return true
             }
             if probe.isCausedByUpstream, router.hasUsableUpstream(key, entry, queue) { continue }
-            let isOver = waits.lifetimes.isOver(
+            let isOver = waits.lifetimes.isExpired(
                 queue[key], route: router.lifetimeOfRoute(key, entry, queue), begun: probe.begun, clock, now)
             guard isOver || waits.lifetimes.isWarningDue(queue[key], clock, now) else { continue }
             for job in waits.createJobs(

@@ -18,7 +18,7 @@ extension Node {
         guard command.verb != .resend else { return resend(key, ticket, command) }
         if command.verb == .cancel, cancelKept(key, ticket, command) { return }
         // All recipients are finished. The message is kept, or its last outcome is waiting for its commit.
-        guard queue[key].unfinished > 0 else {
+        guard queue[key].unfinishedRecipientCount > 0 else {
             turn.emit(.commandAnswer(ticket, queue[key].isSent ? .sent : .nothingToDo))
             return
         }
@@ -51,7 +51,7 @@ extension Node {
         case .hold, .cancel, .bounce, .redirect:
             queue[key].begin(pending)
             outbound.stopJobs(of: key, &queue, &router, &waits, &turn)
-            if queue[key].jobs == 0 { applyPendingCommand(key) }
+            if queue[key].jobCount == 0 { applyPendingCommand(key) }
         }
     }
 
@@ -125,7 +125,7 @@ extension Node {
                 command.reason.isEmpty
                 ? "Returned by the postmaster" : command.reason.truncated(toBytes: Node.commandTextLimit)
             var settlement = Settlement(
-                message: key, job: nil, verdicts: left.map { (UInt32($0), .givenUp(reason)) },
+                message: key, job: nil, verdicts: left.map { (UInt32($0), .bouncedByOperator(reason)) },
                 pendingAnswer: pendingAnswer)
             finish(&settlement)
         case .retry, .release, .restore, .resend: break
@@ -133,7 +133,7 @@ extension Node {
     }
 
     /// The name recorded in place of an operator's when Baton acts by itself.
-    static let ownName = "baton"
+    static let systemActorName = "baton"
 
     mutating func commandCommitted(
         _ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ pendingAnswer: PendingAnswer?
@@ -146,7 +146,7 @@ extension Node {
         case .redirect: if !queue[key].isScheduled { waits.makeDue(targets, of: key, &queue, now) }
         default:
             // Recipients cancelled with a grace period were logged at that time, so do not log their permanent removal again.
-            let isRemoval = verb == .cancel && record.removal == nil
+            let isRemoval = verb == .cancel && record.restorableUntil == nil
             let text = Array("\(record.by): \(record.reason)".utf8)
             for recipient in targets where !isRemoval || queue[key].removal(of: recipient) == nil {
                 turn.log(.result(statistics.commandResult(key, recipient, verb, text, queue, journals, now)))

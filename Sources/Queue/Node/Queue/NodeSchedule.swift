@@ -69,23 +69,24 @@ extension Node {
         // Fast path: nearly every message has one recipient.
         if recipients.count == 1 {
             let only = recipients[0]
-            let isRetry = releasedBy != nil || queue[key].isBacklog || queue[key].recipients.read(only) { $0.tries > 0 }
+            let isRetry =
+                releasedBy != nil || queue[key].wasStalled || queue[key].recipients.read(only) { $0.tries > 0 }
             let grouping = waits.routeRecipient(only, key, releasedBy, &queue, &router, rules, now)
             let job = waits.createJob(
                 grouping, only == 0 ? [0] : [UInt32(only)], key, isRetry: isRetry, isCounted: releasedBy != nil,
                 now.wall, &queue, router, now)
-            return place(job)
+            return routeJob(job)
         }
         for job in waits.createJobs(
             of: recipients, key, releasedBy: releasedBy, begun: now.wall, &queue, &router, rules, now)
         {
-            if queue.jobs.contains(job) { place(job) }
+            if queue.jobs.contains(job) { routeJob(job) }
         }
     }
 
     /// Applies `delivery.uncertain` to due recipients that a former owner may have delivered.
     private mutating func decideOpenAttempts(_ key: MessageKey) {
-        let open = queue.undecided(key).filter {
+        let open = queue.recipientsWithOpenAttempt(key).filter {
             guard case .waiting(let at) = queue[key].recipients[$0].state else { return false }
             return at <= now.instant
         }
@@ -93,11 +94,11 @@ extension Node {
     }
 
     /// Chooses an upstream for a job and queues it there, or ends its try if there is none.
-    mutating func place(_ key: JobKey) {
+    mutating func routeJob(_ key: JobKey) {
         let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
         defer { mark.end() }
         if !waits.destinations.isEmpty, waits.parkBackedOffRecipients(of: key, &queue, router, &egress, now) { return }
-        if router.monitor.direct != 0 {
+        if router.monitor.directUpstreams != 0 {
             if let lane = queue.jobs[key].direct?.detour?.lane, router.monitor.health[lane].isUsable {
                 return continueDetour(of: key, lane)
             }
@@ -110,7 +111,7 @@ extension Node {
             for: key, withoutQuota: withoutQuota, isNullSender: isNullSender, &queue, &router)
         var choice = router.select(request, idle: outbound.lanes.idleMask, random: &random, at: now.instant)
         if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
-            choice = .noneFree(until: now.instant + Node.quotaRetry)
+            choice = .allAtLimit(until: now.instant + Node.quotaRetry)
             outbound.recordWaitForQuota(key, at: withoutQuota, queue, now)
         }
         switch choice {
@@ -120,21 +121,21 @@ extension Node {
             } else {
                 for part in queue.splitByDomain(key) { outbound.enqueue(part, lane, &queue, &router, now) }
             }
-            pump(lane)
-        case .noneTrusted, .noneFree, .noneUsable, .exhausted: endTry(of: key, choice)
+            dispatchJobs(lane)
+        case .allBlocked, .allAtLimit, .noneUsable, .exhausted: endTry(of: key, choice)
         }
     }
 
     /// Keeps a job at the upstream where it has another host or source address to try.
     private mutating func continueDetour(of key: JobKey, _ lane: Int) {
-        guard queue.jobs[key].lacking.has(upstream: lane) else {
+        guard queue.jobs[key].incapableUpstreams.has(upstream: lane) else {
             outbound.enqueue(key, lane, &queue, &router, now)
-            return pump(lane)
+            return dispatchJobs(lane)
         }
         // The first host could carry the message, so the next one's lack must not bounce it.
-        outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
+        outbound.lanes[lane].adjustDemand(1, of: queue.jobs[key].provider)
         queue.jobs[key].forgetMissingCapabilities()
-        divert(key, lane, during: nil)
+        postponeOrFailOver(key, lane, during: nil)
     }
 
     /// Handles a job that no upstream can take now: it is stalled, postponed, deferred, bounced or downgraded to ASCII.
@@ -148,23 +149,23 @@ extension Node {
             stall(key)
         case .exhausted where isUntried && !job.mayDowngrade && queue[job.message].gainsByDowngrade(job):
             queue.jobs[key].allowDowngrade()
-            place(key)
-        case .exhausted where isUntried && job.lacking != 0:
+            routeJob(key)
+        case .exhausted where isUntried && job.incapableUpstreams != 0:
             bounceForMissingCapability(key)
         case .exhausted where job.tried == 0:
             // No configured upstream can take the job, but the configuration may change before the message expires.
             let reply = Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
             postpone(key, until: now.instant + Node.unroutableRetry, reply)
-        case .noneTrusted(let probe) where job.tried == 0:
+        case .allBlocked(let probe) where job.tried == 0:
             let text =
                 "\(router.providers.name(job.provider)) refuses, or recently "
                 + "refused, every upstream on this message's route"
             postpone(key, until: probe, Reply(451, 4, 7, 1, text))
-        case .noneFree(let free) where job.tried == 0:
+        case .allAtLimit(let free) where job.tried == 0:
             postpone(
                 key, until: free, Reply(451, 4, 4, 5, "Every upstream on this message's route has reached its limits"),
                 as: outbound.delayAtLimit(of: key, queue, router, now))
-        case .noneTrusted, .noneFree, .noneUsable, .exhausted:
+        case .allBlocked, .allAtLimit, .noneUsable, .exhausted:
             let reply =
                 job.failures?.last?.reply ?? Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
             waits.awaitUnusableUpstreams(for: key, &queue, router)
@@ -178,12 +179,12 @@ extension Node {
     /// - Parameter spread: The jitter for a job that waits for its MX site. Without it, the job waits for its upstreams.
     mutating func postpone(
         _ key: JobKey, until time: Instant, spread: Duration? = nil, _ reply: Reply,
-        as delay: Recipient.Delay = .unexpected
+        as delay: Recipient.DelayCause = .unexpected
     ) {
         let message = queue.jobs[key].message
         let recipients = queue.jobs[key].recipients
         let lifetime = router.lifetime(route: queue.jobs[key].route)
-        if waits.lifetimes.isOver(queue[message], route: lifetime, begun: queue.jobs[key].begun, clock, now) {
+        if waits.lifetimes.isExpired(queue[message], route: lifetime, begun: queue.jobs[key].begun, clock, now) {
             return end(key, with: recipients.map { ($0, .expired(reply)) })
         }
         if waits.lifetimes.isWarningDue(queue[message], clock, now) {
@@ -203,7 +204,7 @@ extension Node {
     mutating func reroute(_ jobs: [JobKey], from lane: Int) {
         for key in jobs {
             outbound.leaveLane(key, lane, &queue, &router, now)
-            place(key)
+            routeJob(key)
         }
     }
 }

@@ -5,7 +5,7 @@ extension Node {
 
     /// Resumes the mail that waits for an upstream which was down or disabled.
     mutating func resumeMail(for lane: Int) {
-        if router.monitor.health[lane].isUsable, waits.upstreams.retryMissed(at: lane, now) {
+        if router.monitor.health[lane].isUsable, waits.upstreams.retryMissedFailovers(at: lane, now) {
             // While this upstream was unusable, other upstreams' failures were blamed on the recipient domains. Probe those now.
             waits.destinations.probeAll()
         }

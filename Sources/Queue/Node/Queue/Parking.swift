@@ -32,7 +32,8 @@ extension Waits {
     private func isNew(
         _ position: Int, of key: MessageKey, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now
     ) -> Bool {
-        queue[key].recipients[position].tries == 0 && now.wall - queue[key].start < router.settings.targetDelay
+        queue[key].recipients[position].tries == 0
+            && now.wall - queue[key].earliestSendTime < router.settings.targetDelay
     }
 
     /// Parks the recipients of an unstarted job whose destinations are backed off. Returns true if that ended the job.
@@ -95,12 +96,12 @@ extension Waits {
     ) {
         let isProbe =
             queue.jobs[job].backedOffDestination != nil
-            && destinations.known(address) == queue.jobs[job].backedOffDestination
-        if isProbe { queue.jobs[job].recordEvidence() }
-        guard let deferral else { return destinations.succeeded(address, at: now.instant) }
+            && destinations.trackedDestination(address) == queue.jobs[job].backedOffDestination
+        if isProbe { queue.jobs[job].recordDestinationResult() }
+        guard let deferral else { return destinations.recordSuccess(address, at: now.instant) }
         router.monitor.recordRefusal(
             of: queue[queue.jobs[job].message].senderKey, at: .domain(address.destinationKey), now.instant)
-        destinations.failed(
+        destinations.recordDeferral(
             address, deferral, isRelayed: isRelayed, isProbe: isProbe,
             longest: configuration.retry.max() ?? .minutes(5),
             spread: random.fraction(), at: now.instant)

@@ -5,42 +5,42 @@
 struct PriorityQueue<Element: Sendable>: Sendable {
     struct Handle: Hashable, Sendable {
         fileprivate var priority: Int8
-        fileprivate var place: FairQueue<Element>.Handle
+        fileprivate var queueHandle: FairQueue<Element>.Handle
     }
 
     private var normal = FairQueue<Element>()
     /// The non-empty queues of all priorities except 0, highest first.
     private var others: [(priority: Int8, queue: FairQueue<Element>)] = []
-    private var turn: UInt = 0
+    private var dequeueCount: UInt = 0
     /// The highest handle number of the removed queues, from which new queues continue.
     private var lastNumber: UInt32 = 0
 
     var isEmpty: Bool { normal.isEmpty && others.isEmpty }
     var count: Int { others.reduce(normal.count) { $0 + $1.queue.count } }
     /// The highest priority with a waiting element; 0 if the queue is empty.
-    var highest: Int8 {
+    var highestPriority: Int8 {
         guard let first = others.first else { return 0 }
         return first.priority > 0 || normal.isEmpty ? first.priority : 0
     }
 
     mutating func append(_ element: Element, for key: FairKey, priority: Int8) -> Handle {
-        Handle(priority: priority, place: with(priority) { $0.append(element, for: key) })
+        Handle(priority: priority, queueHandle: with(priority) { $0.append(element, for: key) })
     }
 
     mutating func prepend(_ element: Element, priority: Int8) -> Handle {
-        Handle(priority: priority, place: with(priority) { $0.prepend(element) })
+        Handle(priority: priority, queueHandle: with(priority) { $0.prepend(element) })
     }
 
     /// The element that `popFirst` would return.
     var first: Element? {
-        let priority = others.isEmpty ? 0 : priority(at: turn &+ 1)
+        let priority = others.isEmpty ? 0 : priority(at: dequeueCount &+ 1)
         return priority == 0 ? normal.first : others.first { $0.priority == priority }?.queue.first
     }
 
     mutating func popFirst() -> Element? {
         if others.isEmpty { return normal.popFirst() }
-        turn &+= 1
-        return with(priority(at: turn)) { $0.popFirst() }
+        dequeueCount &+= 1
+        return with(priority(at: dequeueCount)) { $0.popFirst() }
     }
 
     private func priority(at turn: UInt) -> Int8 {
@@ -51,7 +51,7 @@ struct PriorityQueue<Element: Sendable>: Sendable {
     }
 
     @discardableResult
-    mutating func remove(_ handle: Handle) -> Element? { with(handle.priority) { $0.remove(handle.place) } }
+    mutating func remove(_ handle: Handle) -> Element? { with(handle.priority) { $0.remove(handle.queueHandle) } }
 
     /// Removes and returns the matching elements, in no particular order.
     mutating func removeAll(where isMeant: (Element) -> Bool) -> [Element] {

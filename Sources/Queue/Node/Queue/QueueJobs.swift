@@ -82,8 +82,8 @@ extension MessageQueue {
             meaning.replyClass == .greylisted ? Greylisting(lane: lane, source: source) : nil
     }
 
-    func refusalPlace(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID) -> RecentRefusals.Place {
-        RecentRefusals.Place(self[key].recipients[Int(recipient)].address, provider)
+    func refusalPlace(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID) -> RecentRefusals.RefusalSource {
+        RecentRefusals.RefusalSource(self[key].recipients[Int(recipient)].address, provider)
     }
 
     /// Finding the recipients of a parked entry visits all recipients of its message, so large messages use more budget.
@@ -96,7 +96,7 @@ extension MessageQueue {
     func envelopeOptions(of id: MessageID) -> EnvelopeOptions? {
         key(of: id).map { key in
             var options = self[key].envelopeOptions
-            options.hold = self[key].isScheduled ? .until(self[key].start) : nil
+            options.hold = self[key].isScheduled ? .until(self[key].earliestSendTime) : nil
             return options
         }
     }

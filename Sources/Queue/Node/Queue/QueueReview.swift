@@ -4,49 +4,53 @@ internal import SMTP
 /// A pass over the queue after a change that may affect any message. Each turn of the event loop does part of the pass.
 struct QueueReview: Sendable {
     /// The most slots checked in one turn.
-    static let perTurn = 1000
+    static let slotsPerTurn = 1000
 
     /// Counts the changes of upstreams, routes and rules. Each job has the generation in which it was made.
     private(set) var generation: UInt32 = 0
-    /// The generation in which upstreams or routes last changed. `rulesChanged` holds the same for each recipient domain's rules.
-    private(set) var routesChanged: UInt32 = 0
-    private var rulesChanged: [String: UInt32] = [:]
+    /// The generation in which upstreams or routes last changed. `ruleChangeGenerations` holds the same for each recipient domain's rules.
+    private(set) var routeChangeGeneration: UInt32 = 0
+    private var ruleChangeGenerations: [String: UInt32] = [:]
     /// The slots that remain to be checked.
-    private var jobs = 0..<0
-    private var messages = 0..<0
+    private var remainingJobSlots = 0..<0
+    private var remainingMessageSlots = 0..<0
     /// The job slots that remain to be checked for jobs waiting in a congested lane.
-    private var congested = 0..<0
+    private var remainingCongestionSlots = 0..<0
 
-    var isDone: Bool { jobs.isEmpty && messages.isEmpty && congested.isEmpty }
+    var isDone: Bool { remainingJobSlots.isEmpty && remainingMessageSlots.isEmpty && remainingCongestionSlots.isEmpty }
 
-    var isMovingCongested: Bool { !congested.isEmpty }
+    var isMovingCongested: Bool { !remainingCongestionSlots.isEmpty }
 
-    mutating func recordClockStep(_ queue: borrowing MessageQueue) { messages = 0..<queue.places }
-    mutating func beginMovingCongested(_ queue: borrowing MessageQueue) { congested = 0..<queue.jobs.places }
+    mutating func recordClockStep(_ queue: borrowing MessageQueue) { remainingMessageSlots = 0..<queue.slotCount }
+    mutating func beginMovingCongested(_ queue: borrowing MessageQueue) {
+        remainingCongestionSlots = 0..<queue.jobs.slotCount
+    }
 
     mutating func recordRouteChange(_ queue: borrowing MessageQueue) {
         generation += 1
-        routesChanged = generation
-        jobs = 0..<queue.jobs.places
-        messages = 0..<queue.places
+        routeChangeGeneration = generation
+        remainingJobSlots = 0..<queue.jobs.slotCount
+        remainingMessageSlots = 0..<queue.slotCount
     }
 
     mutating func recordRuleChange(for domains: Set<String>, _ queue: borrowing MessageQueue) {
         generation += 1
-        for domain in domains { rulesChanged[domain] = generation }
-        jobs = 0..<queue.jobs.places
+        for domain in domains { ruleChangeGenerations[domain] = generation }
+        remainingJobSlots = 0..<queue.jobs.slotCount
     }
 
-    func hasRuleChanged(for domain: String, since generation: UInt32) -> Bool { generation < rulesChanged[domain] ?? 0 }
+    func hasRuleChanged(for domain: String, since generation: UInt32) -> Bool {
+        generation < ruleChangeGenerations[domain] ?? 0
+    }
 
     /// Called when no job is left that could predate them.
-    mutating func forgetRuleChanges() { rulesChanged = [:] }
+    mutating func forgetRuleChanges() { ruleChangeGenerations = [:] }
 
-    mutating func takeJobSlots() -> Range<Int> { Self.takeSlots(from: &jobs) }
-    mutating func takeCongestedSlots() -> Range<Int> { Self.takeSlots(from: &congested) }
+    mutating func takeJobSlots() -> Range<Int> { Self.takeSlots(from: &remainingJobSlots) }
+    mutating func takeCongestedSlots() -> Range<Int> { Self.takeSlots(from: &remainingCongestionSlots) }
 
     private static func takeSlots(from remaining: inout Range<Int>) -> Range<Int> {
-        let slots = remaining.prefix(perTurn)
+        let slots = remaining.prefix(slotsPerTurn)
         remaining.removeFirst(slots.count)
         return slots
     }
@@ -54,7 +58,7 @@ struct QueueReview: Sendable {
     /// Recomputes the due times that depend on the time of day, after a step of the wall clock or a change of delivery
     /// windows.
     mutating func reviewMessages(in queue: inout MessageQueue, _ clock: ClockState, _ now: Now) {
-        let places = Self.takeSlots(from: &messages)
+        let places = Self.takeSlots(from: &remainingMessageSlots)
         var (scheduled, awaitingOpening) = ([MessageKey](), [MessageKey]())
         let wasCorrected = clock.wasCorrected
         queue.forEach(in: places) { key, message in
@@ -63,7 +67,7 @@ struct QueueReview: Sendable {
             } else if message.isScheduled, case .until = message.options.hold {
                 scheduled.append(key)
             }
-            if message.awaitsOpening { awaitingOpening.append(key) }
+            if message.awaitsDeliveryWindow { awaitingOpening.append(key) }
         }
         for key in scheduled {
             let before = queue[key].nextDue
@@ -71,7 +75,7 @@ struct QueueReview: Sendable {
             // Reschedule only if the message is now due earlier. If it is due later, its old timer fires first and reschedules it.
             if let before, let due = queue[key].nextDue, before - due > .seconds(1) { queue.schedule(key) }
         }
-        for key in awaitingOpening { queue.endWaitForOpening(of: key, now) }
+        for key in awaitingOpening { queue.endWaitForDeliveryWindow(of: key, now) }
     }
 }
 
@@ -81,7 +85,7 @@ extension Node {
         let places = waits.review.takeJobSlots()
         var outdated: [(id: MessageID, job: JobKey)] = []
         queue.jobs.forEach(in: places) { key, job in
-            if job.generation < waits.review.routesChanged || waits.isAffectedByNewRule(key, queue, rules) {
+            if job.generation < waits.review.routeChangeGeneration || waits.isAffectedByNewRule(key, queue, rules) {
                 outdated.append((queue[job.message].id, key))
             }
         }

@@ -13,14 +13,14 @@ struct Recipient: Sendable {
         case stalled
         /// Held until an operator releases it.
         case held
-        case finished(Finish)
+        case finished(FinalStatus)
 
         var isFinished: Bool { if case .finished = self { true } else { false } }
     }
 
-    enum Finish: String, Hashable, Sendable { case delivered, failed, expired, cancelled }
+    enum FinalStatus: String, Hashable, Sendable { case delivered, failed, expired, cancelled }
 
-    enum Delay: Sendable {
+    enum DelayCause: Sendable {
         case unexpected
         /// The cause is the recipient's address or mailbox.
         case recipient
@@ -35,7 +35,7 @@ struct Recipient: Sendable {
     /// The attempt that is in flight or never got an outcome; 0 for none.
     var openAttempt: UInt32 = 0
     var upstream = ""
-    @Rare private var rareState: RareState? = nil
+    @BoxedOptional private var rareState: RareState? = nil
 
     init(_ address: Address, until due: Instant) {
         self.address = address
@@ -55,7 +55,7 @@ extension Recipient {
         var released = WallTime(milliseconds: 0)
         var keptSince: WallTime?
         var lastDeferral: KeptMail.Deferral?
-        var delay = Delay.unexpected
+        var delay = DelayCause.unexpected
         var dueAgain = WallTime(milliseconds: 0)
         var failedUpstreams: [String] = []
     }
@@ -88,7 +88,7 @@ extension Recipient {
     }
 
     /// What `lastReply` says about Baton's health.
-    var delay: Delay {
+    var delay: DelayCause {
         get { rareState?.delay ?? .unexpected }
         set { if newValue != delay { change { $0.delay = newValue } } }
     }

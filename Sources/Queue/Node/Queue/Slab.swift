@@ -31,14 +31,14 @@ struct Slab<Element: ~Copyable>: ~Copyable {
     }
 
     /// The number of slots, including empty ones.
-    var places: Int { memory.used }
+    var slotCount: Int { memory.used }
 
-    var allocatedPlaces: Int { memory.allocated }
+    var allocatedSlotCount: Int { memory.allocated }
 
     func key(at slot: UInt32) -> SlabKey { SlabKey(slot: slot, generation: memory.generations[Int(slot)]) }
 
     /// Visits every element with its key, in no particular order.
-    func forEach(_ body: (SlabKey, borrowing Element) -> Void) { forEach(in: 0..<places, body) }
+    func forEach(_ body: (SlabKey, borrowing Element) -> Void) { forEach(in: 0..<slotCount, body) }
 
     func forEach(in places: Range<Int>, _ body: (SlabKey, borrowing Element) -> Void) {
         for slot in places where memory.generations[slot] & 1 == 1 {

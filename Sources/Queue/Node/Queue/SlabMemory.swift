@@ -15,7 +15,7 @@ final class SlabMemory<Element: ~Copyable> {
     private var capacity = 1
     /// The page that became empty last. It is kept, so that adding and removing one element does not allocate each
     /// time.
-    private var spare = 0
+    private var sparePageIndex = 0
 
     /// The number of slots that have ever been used. They are the lowest ones.
     private(set) var used = 0
@@ -62,9 +62,9 @@ final class SlabMemory<Element: ~Copyable> {
         let page = slot >> Self.pageBits
         generations[slot] &+= 1
         pages[page].count -= 1
-        if pages[page].count == 0, page != spare {
-            if pages[spare].count == 0 { pages[spare].elements.take()?.deallocate() }
-            spare = page
+        if pages[page].count == 0, page != sparePageIndex {
+            if pages[sparePageIndex].count == 0 { pages[sparePageIndex].elements.take()?.deallocate() }
+            sparePageIndex = page
         }
         return address(slot)
     }

@@ -14,10 +14,10 @@ struct StalledMessages: Sendable {
     /// The same counts per journal, without zeros.
     private var countsByJournal: [JournalID: [Int: Int]] = [:]
     /// The upstreams that have recovered, and those that have failed again, since the current pass began.
-    private(set) var returned: Router.Mask = 0
-    private(set) var failed: Router.Mask = 0
+    private(set) var recoveredUpstreams: Router.Mask = 0
+    private(set) var failedUpstreams: Router.Mask = 0
     /// The number of messages that the current pass still has to check.
-    private(set) var left = 0
+    private(set) var uncheckedCount = 0
 
     init(upstreams: Int) { counts = Array(repeating: 0, count: upstreams) }
 
@@ -47,18 +47,18 @@ struct StalledMessages: Sendable {
     }
 
     mutating func beginPass(returned: Router.Mask = 0, failed: Router.Mask = 0) {
-        self.returned |= returned
-        self.failed |= failed
-        left = messages.count
+        self.recoveredUpstreams |= returned
+        self.failedUpstreams |= failed
+        uncheckedCount = messages.count
     }
 
     /// Removes and returns the next message to check; nil when the pass is complete.
     mutating func next() -> MessageKey? {
-        guard left > 0, let key = messages.popFirst() else {
-            (returned, failed, left) = (0, 0, 0)
+        guard uncheckedCount > 0, let key = messages.popFirst() else {
+            (recoveredUpstreams, failedUpstreams, uncheckedCount) = (0, 0, 0)
             return nil
         }
-        left -= 1
+        uncheckedCount -= 1
         return key
     }
 
@@ -86,7 +86,8 @@ extension Node {
     mutating func stall(_ key: JobKey) {
         let message = queue.jobs[key].message
         let isNullSender = queue[message].reversePath == nil
-        let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key].lacking
+        let upstreams =
+            router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key].incapableUpstreams
         waits.stalled.stall(key, of: &queue, awaiting: upstreams)
         endJob(key)
     }
@@ -101,11 +102,13 @@ extension Node {
             guard queue.contains(key) else { continue }
             queue[key].setInStalledMessages(false)
             let upstreams = queue[key].stalledBy
-            if upstreams & waits.stalled.returned != 0 {
+            if upstreams & waits.stalled.recoveredUpstreams != 0 {
                 waits.stalled.endStall(of: key, in: &queue, now)
                 beginTry(key)
-            } else if upstreams & waits.stalled.failed != 0, waits.lifetimes.mayBeOver(queue[key], now) {
-                expireOrWarnStalled(key, after: upstreams & waits.stalled.failed)
+            } else if upstreams & waits.stalled.failedUpstreams != 0,
+                waits.lifetimes.mayNeedExpiryOrWarning(queue[key], now)
+            {
+                expireOrWarnStalled(key, after: upstreams & waits.stalled.failedUpstreams)
             } else if upstreams != 0 {
                 waits.stalled.append(key, of: &queue)
             }
@@ -120,7 +123,7 @@ extension Node {
             waits.leaveDestinationWindow(job, &queue, now)
             let recipients = queue.jobs[job].recipients
             let lifetime = router.lifetime(route: queue.jobs[job].route)
-            if waits.lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, clock, now) {
+            if waits.lifetimes.isExpired(queue[key], route: lifetime, begun: now.wall, clock, now) {
                 end(job, with: recipients.map { ($0, .expired(reply)) })
             } else if waits.lifetimes.isWarningDue(queue[key], clock, now) {
                 // Only the first job warns, because that sets `hasWarned` for the whole message.

@@ -11,13 +11,13 @@ struct UpstreamWaits: Sendable {
     /// The waiting messages. Some may have been finished or tried since.
     private var messages = Deque<MessageKey>()
     /// The upstreams whose messages are being made due, and how many of `messages` remain to be checked.
-    private var ending: Router.Mask = 0
-    private var left = 0
+    private var upstreamsBeingRetried: Router.Mask = 0
+    private var uncheckedCount = 0
     /// For each upstream that denied access, when the next message is tried as a probe.
     private var probes: [Int: Instant] = [:]
     private var lastRetried: [Int: Instant] = [:]
     /// The upstreams to which mail could not fail over, because they were down or disabled.
-    private var missed: Router.Mask = 0
+    private var missedFailoverUpstreams: Router.Mask = 0
 
     /// Retries the waiting mail after the upstream has granted access again. This happens at most once a minute, since some of the
     /// mail may be refused again. Returns false if it is too soon.
@@ -32,8 +32,8 @@ struct UpstreamWaits: Sendable {
     /// Starts making all messages due that wait because of this upstream.
     mutating func endWaits(for lane: Int, _ now: Now) {
         probes[lane] = nil
-        ending |= 1 << Router.Mask(lane)
-        left = messages.count
+        upstreamsBeingRetried |= 1 << Router.Mask(lane)
+        uncheckedCount = messages.count
     }
 
     /// The most messages checked in one turn.
@@ -47,7 +47,7 @@ struct UpstreamWaits: Sendable {
             messages.append(key)
             // Start a pass over the list, which drops the entries of finished messages.
             if messages.count > 2 * queue.count + Self.waitsPerTurn {
-                left = messages.count
+                uncheckedCount = messages.count
             }
         }
     }
@@ -59,26 +59,26 @@ struct UpstreamWaits: Sendable {
         }
     }
 
-    mutating func recordMissed(_ upstreams: Router.Mask) { missed |= upstreams }
+    mutating func recordMissedFailover(_ upstreams: Router.Mask) { missedFailoverUpstreams |= upstreams }
 
     /// Retries the mail that could not fail over to this upstream. Returns false if there is none, or it is too soon.
-    mutating func retryMissed(at lane: Int, _ now: Now) -> Bool {
-        guard missed.has(upstream: lane), retryRefusedMail(by: lane, now) else { return false }
-        missed &= ~Router.Mask.only(lane)
+    mutating func retryMissedFailovers(at lane: Int, _ now: Now) -> Bool {
+        guard missedFailoverUpstreams.has(upstream: lane), retryRefusedMail(by: lane, now) else { return false }
+        missedFailoverUpstreams &= ~Router.Mask.only(lane)
         return true
     }
 
     /// When `tick` has something to do.
-    func nextDeadline(at now: Instant) -> Instant? { left > 0 ? now : probes.values.min() }
+    func nextDeadline(at now: Instant) -> Instant? { uncheckedCount > 0 ? now : probes.values.min() }
 
     mutating func tick(_ queue: inout MessageQueue, _ now: Now) {
         var turns = Self.waitsPerTurn
-        while left > 0, turns > 0 {
+        while uncheckedCount > 0, turns > 0 {
             turns -= 1
-            left -= 1
-            _ = tryNext(of: ending, &queue, now)
+            uncheckedCount -= 1
+            _ = tryNext(of: upstreamsBeingRetried, &queue, now)
         }
-        if left == 0 { ending = 0 }
+        if uncheckedCount == 0 { upstreamsBeingRetried = 0 }
         for (lane, at) in probes.sorted(by: { $0.key < $1.key }) where at <= now.instant {
             var looks = min(messages.count, Self.waitsPerTurn)
             var isTried = false
@@ -95,11 +95,11 @@ struct UpstreamWaits: Sendable {
     /// became due.
     private mutating func tryNext(of upstreams: Router.Mask, _ queue: inout MessageQueue, _ now: Now) -> Bool {
         guard let key = messages.popFirst(), queue.contains(key) else { return false }
-        guard queue[key].awaited != 0 else {
+        guard queue[key].awaitedUpstreams != 0 else {
             queue[key].setInUpstreamWaits(false)
             return false
         }
-        guard queue[key].awaited & upstreams != 0, !queue[key].isScheduled else {
+        guard queue[key].awaitedUpstreams & upstreams != 0, !queue[key].isScheduled else {
             messages.append(key)
             return false
         }

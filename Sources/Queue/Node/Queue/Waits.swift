@@ -63,9 +63,10 @@ struct Waits: Sendable {
         let key = queue.jobs[job].message
         let allowed = router.mask(route: queue.jobs[job].route, isNullSender: queue[key].reversePath == nil)
         let missed =
-            allowed & ~(router.usableUpstreams(for: job, queue) | queue.jobs[job].tried | queue.jobs[job].lacking)
+            allowed
+            & ~(router.usableUpstreams(for: job, queue) | queue.jobs[job].tried | queue.jobs[job].incapableUpstreams)
         guard missed != 0 else { return }
-        upstreams.recordMissed(missed)
+        upstreams.recordMissedFailover(missed)
         upstreams.add(key, of: &queue, awaiting: missed)
     }
 
@@ -74,12 +75,13 @@ struct Waits: Sendable {
         _ found: TransactionFindings, _ settlement: Settlement, _ job: JobKey, _ queue: inout MessageQueue,
         _ router: inout Router, _ now: Now
     ) {
-        guard settlement.continuing.isEmpty, settlement.verdicts.contains(where: { $0.verdict.isDeferred }) else {
+        guard settlement.continuingRecipients.isEmpty, settlement.verdicts.contains(where: { $0.verdict.isDeferred })
+        else {
             return
         }
         // One small site's trouble is not the upstream's.
         let isOfSite = queue.jobs[job].provider == .other && found.failed.allSatisfy { $0.failure.cause == .unknown }
-        let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.direct : 0)
+        let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.directUpstreams : 0)
         upstreams.add(settlement.message, of: &queue, awaiting: awaited)
         if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.indices, now) }
         awaitUnusableUpstreams(for: job, &queue, router)
@@ -95,7 +97,7 @@ struct Waits: Sendable {
         _ configuration: NodeConfiguration, _ now: Now
     ) {
         guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
-            lifetimes.isOver(
+            lifetimes.isExpired(
                 queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
                 begun: queue.jobs[job].begun, clock, now)
         else { return }
@@ -125,6 +127,6 @@ struct Waits: Sendable {
     ) -> Bool {
         let route = router.route(of: queue[key].recipients[position], key, queue, rules, now)
         return router.hasOtherUpstream(for: position, of: key, queue, rules, now)
-            && !lifetimes.isOver(queue[key], route: router.lifetime(route: route), begun: now.wall, clock, now)
+            && !lifetimes.isExpired(queue[key], route: router.lifetime(route: route), begun: now.wall, clock, now)
     }
 }

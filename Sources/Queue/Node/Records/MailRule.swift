@@ -52,22 +52,22 @@ package struct MailRule: Hashable, Sendable {
 
     /// The record's key. A subject can have one suspension, and a destination also one redirection.
     package var key: String {
-        if case .redirect = action { return MailRule.redirection + subject.key }
-        return MailRule.suspension + subject.key
+        if case .redirect = action { return MailRule.redirectionKeyPrefix + subject.key }
+        return MailRule.suspensionKeyPrefix + subject.key
     }
 
-    private static let suspension = "rule/suspend/"
-    private static let redirection = "rule/redirect/"
+    private static let suspensionKeyPrefix = "rule/suspend/"
+    private static let redirectionKeyPrefix = "rule/redirect/"
 
-    package static func key(suspending subject: Subject) -> String { suspension + subject.key }
-    package static func key(redirecting subject: Subject) -> String { redirection + subject.key }
+    package static func key(suspending subject: Subject) -> String { suspensionKeyPrefix + subject.key }
+    package static func key(redirecting subject: Subject) -> String { redirectionKeyPrefix + subject.key }
 
     /// Nil for a record that this version does not understand.
     package init?(_ record: ClusterRecord) {
         guard let texts = RecordTexts(record.value) else { return nil }
-        let isRedirection = record.key.hasPrefix(bytes: MailRule.redirection)
-        guard isRedirection || record.key.hasPrefix(bytes: MailRule.suspension) else { return nil }
-        let prefix = isRedirection ? MailRule.redirection : MailRule.suspension
+        let isRedirection = record.key.hasPrefix(bytes: MailRule.redirectionKeyPrefix)
+        guard isRedirection || record.key.hasPrefix(bytes: MailRule.suspensionKeyPrefix) else { return nil }
+        let prefix = isRedirection ? MailRule.redirectionKeyPrefix : MailRule.suspensionKeyPrefix
         guard
             let subject = texts.scope.map(Subject.sender)
                 ?? record.key.removing(prefix: prefix).flatMap(Subject.init(key:))
@@ -88,7 +88,7 @@ package struct MailRule: Hashable, Sendable {
 
     package var write: RecordWrite {
         var texts = RecordTexts()
-        texts[.action] = action.word
+        texts[.action] = action.keyword
         if case .redirect(let upstream) = action { texts[.upstream] = upstream }
         if case .sender(let scope) = subject { texts.set(scope) }
         texts[.by] = String(by.prefix(64))
@@ -102,7 +102,7 @@ package struct MailRule: Hashable, Sendable {
     /// The reply to a rejected client: temporary if the rule expires, otherwise permanent. It omits the reason, so that
     /// an attacker with a stolen account does not learn what was noticed.
     var refusal: Reply {
-        let what = "Mail \(subject.words) is suspended here"
+        let what = "Mail \(subject.descriptionPhrase) is suspended here"
         if let until {
             return Reply(450, 4, 7, 1, "\(what) until \(until.rfc3339); ask the administrator".printableASCII(400))
         }
@@ -111,7 +111,7 @@ package struct MailRule: Hashable, Sendable {
 }
 
 extension MailRule.Action {
-    package var word: String {
+    package var keyword: String {
         switch self {
         case .reject: "reject"
         case .hold: "hold"
@@ -150,14 +150,14 @@ extension MailRule.Subject {
     }
 
     /// The subject as a phrase, such as `of user shop`, `from ann@example.net` or `to example.org`.
-    package var words: String {
+    package var descriptionPhrase: String {
         switch self {
         case .user(let name): "of user \(name)"
         case .from(let sender): "from \(sender.removing(prefix: "@") ?? sender)"
         case .toDomain(let domain): "to \(domain)"
         case .userAt(let name, let provider): "of user \(name) to \(provider)"
         case .clientAt(let address, let provider): "from client \(address) to \(provider)"
-        case .sender(let scope): scope.words
+        case .sender(let scope): scope.descriptionPhrase
         }
     }
 }
@@ -168,14 +168,14 @@ struct MailRules: Sendable {
     private var redirections: [MailRule.Subject: MailRule] = [:]
     private(set) var senders = SenderHolds()
     /// The earliest time at which a rule expires.
-    private(set) var nextEnd: WallTime?
-    /// The `ClusterRecords.changes(ofKind:)` at which the rules were read.
-    private(set) var changes: UInt64 = 0
+    private(set) var nextExpiry: WallTime?
+    /// The `ClusterRecords.changeCount(ofKind:)` at which the rules were read.
+    private(set) var recordChangeCount: UInt64 = 0
 
     init() {}
 
-    init(_ rules: [MailRule], changes: UInt64) {
-        self.changes = changes
+    init(_ rules: [MailRule], recordChangeCount: UInt64) {
+        self.recordChangeCount = recordChangeCount
         for rule in rules {
             all[rule.key] = rule
             if case .redirect = rule.action {
@@ -185,7 +185,7 @@ struct MailRules: Sendable {
             } else {
                 suspensions[rule.subject] = rule
             }
-            if let until = rule.until { nextEnd = nextEnd.map { min($0, until) } ?? until }
+            if let until = rule.until { nextExpiry = nextExpiry.map { min($0, until) } ?? until }
         }
     }
 

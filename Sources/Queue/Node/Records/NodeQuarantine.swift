@@ -41,7 +41,8 @@ extension Node {
             queue[key].recipients.state($0) == .held || queue[key].recipients.state($0).isFinished
         }
         guard !isHeld else { return }
-        let hold = Command(.hold, queue[key].id, by: Node.ownName, reason: "quarantined because it crashed a node")
+        let hold = Command(
+            .hold, queue[key].id, by: Node.systemActorName, reason: "quarantined because it crashed a node")
         command(turn.makeTicket(), hold)
     }
 

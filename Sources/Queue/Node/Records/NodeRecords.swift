@@ -38,7 +38,7 @@ extension Node {
         suppressions.recount(records, now)
         recordsExchange.store(&records, &turn)
         recordsExchange.sendDigests(cluster, records, &turn)
-        followVersion()
+        advanceClusterVersion()
         members.review(&cluster, records, peers, now)
     }
 
@@ -63,26 +63,27 @@ extension Node {
     /// Puts the cluster records into effect. It is idempotent, and called after every change.
     mutating func applyRecords() {
         guard recovery.isOver else { return }
-        followVersion()
+        advanceClusterVersion()
         sharing.applyRecords(&router, records, now)
         applyQuarantine()
         readRules()
         for lane in outbound.lanes.indices {
-            let isOff = records.value(RecordKey.off(outbound.lanes[lane].upstream.name), at: now.wall) != nil
+            let isOff =
+                records.value(RecordKey.disabledUpstream(outbound.lanes[lane].upstream.name), at: now.wall) != nil
             if router.monitor.health[lane].isDisabled != isOff { enableUpstream(lane, !isOff) }
         }
         applyGivenUpDisks()
-        for disk in cluster.acquainted where isForgotten(disk, at: now) {
+        for disk in cluster.knownDisks where isForgotten(disk, at: now) {
             carryOut(cluster.forget(disk, at: now.instant))
             records.forget(disk)
             turn.emit(.forgotten(disk))
         }
         members.review(&cluster, records, peers, now)
-        followDrain(record: records.value(RecordKey.drain(configuration.replica.node), at: now.wall))
+        applyDrainRequest(record: records.value(RecordKey.drain(configuration.replica.node), at: now.wall))
     }
 
     /// The record with this key, including its writer and time; nil if it is missing, removed or expired.
-    package func recorded(_ key: String, at now: Now) -> ClusterRecord? {
+    package func visibleRecord(_ key: String, at now: Now) -> ClusterRecord? {
         records.visibleRecord(key, at: now.wall)
     }
 

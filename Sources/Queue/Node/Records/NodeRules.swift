@@ -8,7 +8,7 @@ package import SMTP
 extension Node {
     mutating func readRules() {
         guard let before = rules.reload(me: replica, &records, &turn) else { return }
-        senders.follow(rules.senders, at: now)
+        senders.updateHolds(rules.senders, at: now)
         applyNewRules(since: before)
     }
 

@@ -8,7 +8,7 @@ extension Node {
     private static let limitsPrefix = "limits/"
 
     /// The longest time between two runs of `shareRouting`. A standalone node uses this interval while no mail waits for a limit.
-    private static let longestInterval = Duration.seconds(1)
+    private static let maximumSharingInterval = Duration.seconds(1)
     /// For this long after its start, a node assumes that the listed peers are running even if it has never met them.
     private static let discoveryTime = Duration.seconds(5)
 
@@ -22,12 +22,13 @@ extension Node {
         divideLimits(among: names)
         let isIdle =
             sharing.isAlone(router, cluster) && outbound.lanes.indices.allSatisfy { !outbound.lanes[$0].isPaced }
-        let interval = isIdle ? Node.longestInterval : min(cluster.settings.heartbeatInterval, Node.longestInterval)
+        let interval =
+            isIdle ? Node.maximumSharingInterval : min(cluster.settings.heartbeatInterval, Node.maximumSharingInterval)
         sharing.schedule(at: now.instant + interval)
-        router.monitor.nodes(alive: names)
-        clients.nodes(alive: names)
+        router.monitor.updateNodes(alive: names)
+        clients.updateNodes(alive: names)
         // Read only live peers, because a dead one's last report would be taken as current.
-        for peer in peers { absorb(peer) }
+        for peer in peers { mergePeerGossip(peer) }
         router.planBudgets(at: now)
         outbound.publishDemand(&router)
         sharing.publish(&router, &cluster, &clients, now)
@@ -44,18 +45,18 @@ extension Node {
     mutating func divideLimits(among alive: [String]) {
         let listed = now.instant - began < Node.discoveryTime ? configuration.listedNodes : 1
         router.limits.configure(heartbeat: cluster.settings.heartbeatInterval, quorum: configuration.replicas / 2 + 1)
-        router.limits.nodes(alive: alive, known: max(cluster.otherNodes.count + 1, listed), at: now.instant)
+        router.limits.updateNodes(alive: alive, known: max(cluster.otherNodes.count + 1, listed), at: now.instant)
     }
 
-    private mutating func absorb(_ peer: ReplicaID) {
-        let news = sharing.takeNews(of: peer, cluster.gossip)
+    private mutating func mergePeerGossip(_ peer: ReplicaID) {
+        let news = sharing.takeUnreadGossip(of: peer, cluster.gossip)
         let name = peer.node
         for record in news {
             if record.key.hasPrefix(Node.limitsPrefix) {
                 router.limits.absorb(from: name, key: record.key, value: record.value, at: now)
-            } else if record.key == ClientUsage.record {
+            } else if record.key == ClientUsage.gossipKey {
                 clients.absorb(from: name, record.value)
-            } else if record.key == SenderGossip.record, watchesSenders {
+            } else if record.key == SenderGossip.gossipKey, watchesSenders {
                 senders.absorb(record.value, from: name, at: now)
             } else if record.key == EgressReport.key {
                 egressReportReceived(record.value, from: peer)

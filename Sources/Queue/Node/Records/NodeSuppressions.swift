@@ -37,7 +37,7 @@ extension Node {
         else { return }
         let until = now.wall + (expiry ?? configuration.suppressions.expiry)
         var entry = Suppression(
-            address: address.description, cause: cause, reason: reason, by: Node.ownName, upstream: upstream,
+            address: address.description, cause: cause, reason: reason, by: Node.systemActorName, upstream: upstream,
             at: now.wall, until: until)
         entry.user = user
         if suppressions.index.isInUse {
@@ -65,11 +65,11 @@ extension Node {
     /// The records in force whose keys have this prefix. They are unsorted, so that a long list can be sorted off the
     /// event loop.
     package func records(prefix: String, at now: Now) -> [ClusterRecord] {
-        records.unsorted(prefix: prefix, at: now.wall)
+        records.unsortedRecords(prefix: prefix, at: now.wall)
     }
 
     /// A counter that increases whenever a record of this kind changes.
-    package func recordChanges(ofKind kind: String) -> UInt64 { records.changes(ofKind: kind) }
+    package func recordChanges(ofKind kind: String) -> UInt64 { records.changeCount(ofKind: kind) }
 
     /// The reply to RCPT; nil if the recipient may be accepted.
     package mutating func blockedRecipientReply(
@@ -103,7 +103,7 @@ extension Node {
     ///
     /// - Parameter content: The message content after the submission's `prefix`; for a streamed message, only the header.
     mutating func bounceSuppressed(of key: MessageKey, _ submission: Submission, content: [UInt8]) {
-        let (prefix, stored) = (submission.prefix, submission.suppressions)
+        let (prefix, stored) = (submission.addedHeaders, submission.suppressions)
         guard
             submission.suppressedRecipients != nil
                 || configuration.suppressions.check == .auto && suppressions.maySuppress(stored, records)
@@ -121,7 +121,7 @@ extension Node {
         }
         guard !settlement.verdicts.isEmpty else { return }
         statistics.count(\.suppressed, settlement.verdicts.count)
-        settlement.needsNotice = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
+        settlement.needsDeliveryReport = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
         let journal = queue[key].journal
         let acceptEnd = journals.end(of: journal)
         write(settlement, original: Array((prefix + content).prefix(settlement.quotedLimit(queue[settlement.message]))))

@@ -5,8 +5,8 @@ internal import Primitives
 /// Keeps the quarantine in step with the cluster records.
 struct QuarantineState: Sendable {
     private(set) var current = Quarantine()
-    /// The value of `ClusterRecords.changes(ofKind:)` when `current` was read.
-    private var changes: UInt64?
+    /// The value of `ClusterRecords.changeCount(ofKind:)` when `current` was read.
+    private var recordChangeCount: UInt64?
     /// This node's crashes that could not be stored as cluster records. Only this node quarantines their items.
     private(set) var unrecorded: [RecordWrite] = []
 
@@ -34,7 +34,7 @@ struct QuarantineState: Sendable {
     /// Reads the records again if they have changed or an entry has expired, and then returns the former items.
     mutating func update(from records: ClusterRecords, _ now: Now) -> Set<ULID>? {
         guard
-            changes != records.changes(ofKind: Quarantine.kind)
+            recordChangeCount != records.changeCount(ofKind: Quarantine.kind)
                 || current.entries.values.contains(where: { $0.until.map { $0 <= now.wall } == true })
         else { return nil }
         let before = current.items
@@ -43,7 +43,7 @@ struct QuarantineState: Sendable {
     }
 
     private mutating func load(_ records: ClusterRecords, _ now: Now) {
-        changes = records.changes(ofKind: Quarantine.kind)
+        recordChangeCount = records.changeCount(ofKind: Quarantine.kind)
         current = Quarantine(
             records.records(prefix: Quarantine.prefix, at: now.wall).map { RecordWrite($0) }
                 + unrecorded.filter { $0.expiry.map { now.wall < $0 } ?? true })

@@ -9,5 +9,5 @@ enum RecordKey {
     static let upstream = "upstream/"
     static let version = "cluster/version/"
     static func version(_ version: UInt32) -> String { "cluster/version/\(version)" }
-    static func off(_ upstream: String) -> String { "upstream/\(upstream)/off" }
+    static func disabledUpstream(_ upstream: String) -> String { "upstream/\(upstream)/off" }
 }

@@ -30,7 +30,7 @@ struct RecordTexts: Sendable {
     init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
         do throws(MalformedBytes) {
-            while !reader.isAtEnd { texts[try reader.readVariable()] = try reader.readText() }
+            while !reader.isAtEnd { texts[try reader.readVarint()] = try reader.readText() }
         } catch {
             return nil
         }

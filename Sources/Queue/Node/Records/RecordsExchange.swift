@@ -41,7 +41,7 @@ struct RecordsExchange: Sendable {
     }
 
     func sendDigests(_ cluster: ClusterNode, _ records: ClusterRecords, _ turn: inout Turn) {
-        for peer in cluster.acquainted.sorted() {
+        for peer in cluster.knownDisks.sorted() {
             turn.send(.recordsDigest(records.digest(for: peer)), to: peer)
         }
     }
@@ -50,7 +50,7 @@ struct RecordsExchange: Sendable {
         _ digest: RecordsDigest, from peer: ReplicaID, _ cluster: ClusterNode, _ records: inout ClusterRecords,
         _ peers: SeenPeers, _ turn: inout Turn
     ) {
-        records.acknowledged(by: peer, digest)
+        records.recordAcknowledgement(by: peer, digest)
         if let delta = records.delta(for: digest) { turn.send(.recordsDelta(delta), to: peer) }
         confirmWrites(cluster, records, peers, &turn)
     }
@@ -64,9 +64,9 @@ struct RecordsExchange: Sendable {
         _ version: UInt64, _ cluster: ClusterNode, _ records: inout ClusterRecords, _ peers: SeenPeers,
         _ turn: inout Turn
     ) {
-        records.stored(through: DiskMark(version))
+        records.markStored(through: DiskMark(version))
         store(&records, &turn)
-        for peer in cluster.acquainted.sorted() {
+        for peer in cluster.knownDisks.sorted() {
             turn.send(.recordsDigest(records.digest(for: peer)), to: peer)
             if let delta = records.delta(forPeer: peer) {
                 turn.send(.recordsDelta(delta), to: peer)
@@ -79,6 +79,6 @@ struct RecordsExchange: Sendable {
         _ cluster: ClusterNode, _ records: ClusterRecords, _ peers: SeenPeers, _ turn: inout Turn
     ) {
         guard hasWaitingWrites else { return }
-        confirmWrites(records, known: cluster.acquainted, alive: peers.alive, &turn)
+        confirmWrites(records, known: cluster.knownDisks, alive: peers.alive, &turn)
     }
 }

@@ -6,7 +6,7 @@ internal import Routing
 /// When routing state is next shared, and how much of what the other nodes share has been read.
 struct RoutingExchange: Sendable {
     /// How far each peer's gossip has been read.
-    private var heard: [ReplicaID: GossipDigest] = [:]
+    private var readGossipDigests: [ReplicaID: GossipDigest] = [:]
     private(set) var next: Instant
     /// For each kind of routing record, the change count at which it was last read.
     private var recordsRead: [String: UInt64] = [:]
@@ -17,19 +17,19 @@ struct RoutingExchange: Sendable {
     init(at now: Instant) { next = now }
 
     mutating func schedule(at time: Instant) { next = time }
-    mutating func rereadGossip() { heard = [:] }
+    mutating func rereadGossip() { readGossipDigests = [:] }
     mutating func rereadRecords() { recordsRead = [:] }
 
-    mutating func takeNews(of peer: ReplicaID, _ gossip: Gossip) -> [GossipRecord] {
-        let (news, seen) = gossip.news(of: peer, since: heard[peer])
-        heard[peer] = seen
+    mutating func takeUnreadGossip(of peer: ReplicaID, _ gossip: Gossip) -> [GossipRecord] {
+        let (news, seen) = gossip.changedRecords(of: peer, since: readGossipDigests[peer])
+        readGossipDigests[peer] = seen
         return news
     }
 
     /// Passes changed routing records to the router: the peers' counts, and this node's own from before a restart.
     mutating func applyRecords(_ router: inout Router, _ records: ClusterRecords, _ now: Now) {
-        for kind in Self.recordKinds where records.changes(ofKind: kind) != recordsRead[kind] {
-            recordsRead[kind] = records.changes(ofKind: kind)
+        for kind in Self.recordKinds where records.changeCount(ofKind: kind) != recordsRead[kind] {
+            recordsRead[kind] = records.changeCount(ofKind: kind)
             for record in records.records(prefix: kind + "/", at: now.wall) {
                 router.limits.recordChanged(key: record.key, value: record.value, at: now)
                 router.cost.recordChanged(key: record.key, value: record.value, at: now)
@@ -40,11 +40,11 @@ struct RoutingExchange: Sendable {
 
     func publish(_ router: inout Router, _ cluster: inout ClusterNode, _ clients: inout ClientUsage, _ now: Now) {
         for (key, value) in router.monitor.publishReputation(providers: router.providers, at: now.instant) {
-            cluster.describe(key, value)
+            cluster.publishGossip(key, value)
         }
-        for (key, value) in router.limits.publish(at: now) { cluster.describe(key, value) }
-        if let value = clients.publish(at: now.wall) { cluster.describe(ClientUsage.record, value) }
-        for (key, value) in router.monitor.publishFailures(at: now.instant) { cluster.describe(key, value) }
+        for (key, value) in router.limits.publish(at: now) { cluster.publishGossip(key, value) }
+        if let value = clients.publish(at: now.wall) { cluster.publishGossip(ClientUsage.gossipKey, value) }
+        for (key, value) in router.monitor.publishFailures(at: now.instant) { cluster.publishGossip(key, value) }
     }
 
     func isAlone(_ router: Router, _ cluster: ClusterNode) -> Bool {
@@ -53,6 +53,6 @@ struct RoutingExchange: Sendable {
 
     /// When `shareRouting` must run next; nil on a standalone node whose router needs no timer.
     func nextDeadline(_ router: Router, _ cluster: ClusterNode) -> Instant? {
-        isAlone(router, cluster) && !router.needsTime ? nil : next
+        isAlone(router, cluster) && !router.hasTimeBasedAccounting ? nil : next
     }
 }

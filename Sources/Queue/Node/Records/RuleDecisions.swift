@@ -26,7 +26,7 @@ extension MailRules {
         func holds(_ rule: MailRule?) -> Bool { rule.map { $0.action == .hold && $0.at > recipient.released } ?? false }
         if let rule = suspension(to: recipient.address, at: now.wall), holds(rule) { return rule }
         let domain = recipient.address.domainKey
-        let provider = providers.known(domain)
+        let provider = providers.peekProvider(domain)
         let place = provider == .other ? domain : providers.name(provider)
         let sender = suspension(user: message.userName, client: message.clientName, at: place, at: now.wall)
         if let sender, holds(sender) { return sender }
@@ -37,11 +37,12 @@ extension MailRules {
 
     /// Reads the records again if they have changed or a rule has ended, and then returns the former rules.
     mutating func reload(me: ReplicaID, _ records: inout ClusterRecords, _ turn: inout Turn) -> MailRules? {
-        let changes = records.changes(ofKind: "rule")
-        guard changes != self.changes || nextEnd.map({ $0 <= turn.now.wall }) ?? false else { return nil }
+        let changes = records.changeCount(ofKind: "rule")
+        guard changes != self.recordChangeCount || nextExpiry.map({ $0 <= turn.now.wall }) ?? false else { return nil }
         let before = self
         self = MailRules(
-            records.records(prefix: MailRule.prefix, at: turn.now.wall).compactMap { MailRule($0) }, changes: changes)
+            records.records(prefix: MailRule.prefix, at: turn.now.wall).compactMap { MailRule($0) },
+            recordChangeCount: changes)
         for key in changedKeys(since: before) {
             // Every node sees the change, but only the one that wrote it logs it.
             guard records.record(key)?.version.node == me else { continue }
@@ -64,7 +65,7 @@ extension MailRules {
         }
         guard !isEmpty else { return nil }
         return hold(on: recipient, of: queue[key], router.providers, now).map { rule in
-            "mail \(rule.subject.words) is suspended by \(rule.by)\(rule.reason.isEmpty ? "" : ": \(rule.reason)")"
+            "mail \(rule.subject.descriptionPhrase) is suspended by \(rule.by)\(rule.reason.isEmpty ? "" : ": \(rule.reason)")"
         }
     }
 

@@ -78,7 +78,9 @@ package struct Suppression: Hashable, Sendable {
     }
 
     /// Whether Baton added the entry. It checks several fields, as imports have causes too and an operator may be named "baton".
-    package var isAutomatic: Bool { by == Node.ownName && cause != .manual && !upstream.isEmpty && until != nil }
+    package var isAutomatic: Bool {
+        by == Node.systemActorName && cause != .manual && !upstream.isEmpty && until != nil
+    }
 
     /// Whether this user's mail caused the entry. An API key can see, delete and bypass only such entries.
     package func isCaused(by user: String) -> Bool { isAutomatic && !user.isEmpty && self.user == user }
@@ -93,13 +95,13 @@ package struct Suppression: Hashable, Sendable {
         return Reply(
             550, 5, 1, 1,
             "\(what.printableASCII(280)) has been on the suppression list since "
-                + "\(at.rfc3339.prefix(10)) (\(cause.words))\(why)"
+                + "\(at.rfc3339.prefix(10)) (\(cause.descriptionPhrase))\(why)"
         )
     }
 }
 
 extension Suppression.Cause {
-    package var words: String {
+    package var descriptionPhrase: String {
         switch self {
         case .manual: "added manually"
         case .bounce: "after a bounce"

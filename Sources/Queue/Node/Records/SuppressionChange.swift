@@ -33,7 +33,7 @@ package enum SuppressionChange: Sendable {
         case .withdraw(let keys):
             let writes = keys.filter { existing($0).map { $0.isAutomatic && $0.cause == .bounce } ?? false }
                 .map { RecordWrite(key: $0, value: nil) }
-            return LogEvent(suppressionsIn: writes, by: Node.ownName).map { (writes, $0) }
+            return LogEvent(suppressionsIn: writes, by: Node.systemActorName).map { (writes, $0) }
         }
     }
 }

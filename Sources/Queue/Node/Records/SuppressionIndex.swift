@@ -62,7 +62,7 @@ struct SuppressionIndex: Sendable {
     }
 
     func unsubscriptionKeys(of addresses: [String], list: String, user: String, includingErased: Bool) -> [String] {
-        [list, MailingList.all]
+        [list, MailingList.wildcardName]
             .flatMap { list in
                 addresses.flatMap { address in
                     let entry = Unsubscription(user: user, list: list, address: address)

@@ -9,10 +9,10 @@ struct SuppressionList: Sendable {
 
     /// The keys of addresses that have had one hard bounce without a conclusive status code.
     private var bouncedOnce: Set<String> = []
-    /// The number of suppressions in force, when they were counted, and `ClusterRecords.changes(ofKind:)` at that time.
+    /// The number of suppressions in force, when they were counted, and `ClusterRecords.changeCount(ofKind:)` at that time.
     private(set) var count = 0
     private var countedAt: Instant
-    private var changes: UInt64 = 0
+    private var recordChangeCount: UInt64 = 0
     var index = SuppressionIndex()
 
     init(countedAt: Instant) { self.countedAt = countedAt }
@@ -33,13 +33,13 @@ struct SuppressionList: Sendable {
 
     /// Recounts the suppressions for `status`: within a second of a change, and otherwise once a minute for expiries.
     mutating func recount(_ records: ClusterRecords, _ now: Now) {
-        let changes = records.changes(ofKind: Suppression.kind)
+        let changes = records.changeCount(ofKind: Suppression.kind)
         let age = now.instant - countedAt
-        let isDue = changes == self.changes ? age >= .minutes(1) : age >= .seconds(1) || changes < 1000
+        let isDue = changes == self.recordChangeCount ? age >= .minutes(1) : age >= .seconds(1) || changes < 1000
         guard isDue else { return }
         count = records.count(ofKind: Suppression.kind, at: now.wall)
         countedAt = now.instant
-        self.changes = changes
+        self.recordChangeCount = changes
     }
 }
 

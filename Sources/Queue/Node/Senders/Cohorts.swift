@@ -6,12 +6,12 @@ internal import Primitives
 /// rate, and earlier good mail cannot hide a bad list.
 struct Cohorts: Sendable {
     struct Counts: Sendable {
-        /// Numbers of recipients. `first` counts those in `tried` that were first tries of recent mail.
-        var tried = 0, first = 0, bounced = 0, complained = 0
+        /// Numbers of recipients. `firstTries` counts those in `tried` that were first tries of recent mail.
+        var tried = 0, firstTries = 0, bounced = 0, complained = 0
 
         mutating func add(_ other: Counts) {
             tried += other.tried
-            first += other.first
+            firstTries += other.firstTries
             bounced += other.bounced
             complained += other.complained
         }
@@ -78,7 +78,7 @@ struct Cohorts: Sendable {
     }
 
     /// The categories that most of a run's reports have.
-    func majority(in run: Run, by measure: (Counts) -> Int) -> (keys: [UInt32], isBulk: Bool) {
+    func majorityCategories(in run: Run, by measure: (Counts) -> Int) -> (keys: [UInt32], isBulk: Bool) {
         var weights: [MailCategories: Int] = [:]
         for report in bounces + complaints where run.times.contains(report.time) {
             weights[report.categories, default: 0] += measure(report.counts)

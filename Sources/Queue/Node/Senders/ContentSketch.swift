@@ -18,11 +18,12 @@ package struct ContentSketch: Sendable {
             length += line.count
             if line[0] != 0x20, line[0] != 0x09 {
                 isVisible =
-                    line.hasWord("subject:") || line.hasWord("to:") || line.hasWord("cc:") || line.hasWord("from:")
-                    || line.hasWord("reply-to:")
+                    line.hasCaseInsensitivePrefix("subject:") || line.hasCaseInsensitivePrefix("to:")
+                    || line.hasCaseInsensitivePrefix("cc:") || line.hasCaseInsensitivePrefix("from:")
+                    || line.hasCaseInsensitivePrefix("reply-to:")
             }
             if isVisible { header.update(line) }
-            if line.hasWord("date:") { date = ContentSketch.timeOfDay(line.dropFirst(5)) }
+            if line.hasCaseInsensitivePrefix("date:") { date = ContentSketch.timeOfDay(line.dropFirst(5)) }
             return line.count > 2
         }
         unreadHeader = length
@@ -36,8 +37,9 @@ package struct ContentSketch: Sendable {
         let text = partialLine.isEmpty ? piece.dropFirst(unreadHeader) : (partialLine + piece)[...]
         let end = ContentSketch.lines(of: text) { line in
             let isGenerated =
-                line.isBoundary || line.hasWord("content-type:") || line.hasWord("content-id:")
-                || line.hasWord(" boundary=") || line.hasWord("\tboundary=")
+                line.isBoundary || line.hasCaseInsensitivePrefix("content-type:")
+                || line.hasCaseInsensitivePrefix("content-id:")
+                || line.hasCaseInsensitivePrefix(" boundary=") || line.hasCaseInsensitivePrefix("\tboundary=")
             if !isGenerated { body.update(line) }
             return true
         }
@@ -74,11 +76,11 @@ package struct ContentSketch: Sendable {
 extension UnsafeBufferPointer<UInt8> {
     /// Whether the line looks like a MIME delimiter, unlike `--> https://example.com/7` or `-- host 7 is down`.
     @inline(__always)
-    fileprivate var isBoundary: Bool { hasWord("--") && !contains(0x20) }
+    fileprivate var isBoundary: Bool { hasCaseInsensitivePrefix("--") && !contains(0x20) }
 
     /// Whether the line starts with this word, in any case.
     @inline(__always)
-    fileprivate func hasWord(_ word: StaticString) -> Bool {
+    fileprivate func hasCaseInsensitivePrefix(_ word: StaticString) -> Bool {
         let (letters, length) = (word.utf8Start, word.utf8CodeUnitCount)
         guard count >= length, self[0] | 0x20 == letters[0] | 0x20 else { return false }
         return (0..<length).allSatisfy { self[$0] | 0x20 == letters[$0] | 0x20 }

@@ -12,12 +12,12 @@ struct CopyCounter: Sendable {
         var arrival = 0.0
         var date: Int32?
         /// The copies that this node accepted in about the last two seconds, which its peers may not have counted yet.
-        var burst = 0.0
+        var recentLocalCopies = 0.0
         /// When the loop was last reported.
-        var reported = -Double.infinity
+        var loopReportedAt = -Double.infinity
     }
 
-    static let limit = 50.0
+    static let loopThreshold = 50.0
     private static let secondsPerLeak = 55.0
 
     /// Both tables are allocated on first use.
@@ -40,11 +40,13 @@ struct CopyCounter: Sendable {
         (buckets[slot].arrival, buckets[slot].date) = (time, date)
         // Copies whose `Date` fields are much further apart than their arrivals come from a client's backlog, not from a loop.
         if let date, let previous, Double(abs(date - previous)) - elapsed >= 30 { return nil }
-        buckets[slot].level = min(buckets[slot].level + 1, CopyCounter.limit)
-        buckets[slot].burst = buckets[slot].burst * max(0, 1 - elapsed / 2) + 1
-        let isLoop = buckets[slot].level >= CopyCounter.limit || buckets[slot].burst >= Double(max(10, 75 / nodes))
-        guard isLoop, time - buckets[slot].reported >= 1 else { return false }
-        buckets[slot].reported = time
+        buckets[slot].level = min(buckets[slot].level + 1, CopyCounter.loopThreshold)
+        buckets[slot].recentLocalCopies = buckets[slot].recentLocalCopies * max(0, 1 - elapsed / 2) + 1
+        let isLoop =
+            buckets[slot].level >= CopyCounter.loopThreshold
+            || buckets[slot].recentLocalCopies >= Double(max(10, 75 / nodes))
+        guard isLoop, time - buckets[slot].loopReportedAt >= 1 else { return false }
+        buckets[slot].loopReportedAt = time
         return true
     }
 

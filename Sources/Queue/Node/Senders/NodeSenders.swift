@@ -56,7 +56,7 @@ extension Node {
     mutating func reviewSenders() {
         let nodes = cluster.otherNodes.count + 1
         if let value = senders.publish(incarnation: configuration.incarnation, nodes: nodes, at: now) {
-            cluster.describe(SenderGossip.record, value)
+            cluster.publishGossip(SenderGossip.gossipKey, value)
         }
         holdSenders()
         writeInternalRecords(senders.reviewVolumes(records, clock, now))
@@ -73,7 +73,7 @@ extension Node {
             else { continue }
             // A broadcast that has finished has no mail to hold.
             if let id = scope.broadcast.flatMap({ ULID(text: $0) }), journals[JournalID(id)] == nil { continue }
-            let rule = MailRule(.sender(scope), .hold, by: Node.ownName, reason: reason, at: now.wall)
+            let rule = MailRule(.sender(scope), .hold, by: Node.systemActorName, reason: reason, at: now.wall)
             writeInternalRecords([rule.write])
         }
     }

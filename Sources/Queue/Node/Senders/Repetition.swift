@@ -35,7 +35,7 @@ struct Repetition {
         var others = 0
         let inline: [UInt8]? = if case .inline(let content) = submission.content { content } else { nil }
         for address in submission.envelope.recipients.prefix(Self.maximumSample) {
-            let recipient = nameKey(address.bytes)
+            let recipient = caseInsensitiveHash(address.bytes)
             others += 1
             guard seen.recordSighting(recipient) else { continue }
             if isExempt(address) {

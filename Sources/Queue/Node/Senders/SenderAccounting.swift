@@ -47,14 +47,14 @@ extension SenderWatch {
             }
         }
         // Retries and mail over an hour old do not count towards the sender's hourly volume.
-        let isNew = !assignment.isRetry && now.wall.milliseconds - queue[key].start.milliseconds < 3_600_000
+        let isNew = !assignment.isRetry && now.wall.milliseconds - queue[key].earliestSendTime.milliseconds < 3_600_000
         let (first, time) = (isNew ? tried : 0, now.wall.unixSeconds)
         let hash = (queue[key].originKey ^ queue[key].journal.ulid.low) &* 0x1_0000_0001 &+ UInt64(clamping: time)
         if count(tried: tried, first: first, key: hash) { return }
         count(
             .init(
                 scope: watchedScope(key, queue, journals, configuration), time: time,
-                counts: .init(tried: tried, first: first)), key: hash, at: now)
+                counts: .init(tried: tried, firstTries: first)), key: hash, at: now)
     }
 
     func blamesSender(
@@ -70,7 +70,7 @@ extension SenderWatch {
     ) -> SenderScope? {
         let journal = queue[key].journal
         return configuration.senderReputation.scope(user: queue[key].userName, client: queue[key].clientName)?
-            .part(broadcast: journals[journal]?.producer.isUsed == true ? journal : nil)
+            .narrowed(broadcast: journals[journal]?.producer.isUsed == true ? journal : nil)
     }
 
     /// Looks for unusual volumes, and returns the records of the usual ones to write.
@@ -81,7 +81,7 @@ extension SenderWatch {
                 continue
             }
             let reason = "\(count) recipients in this hour, against at most \(usual.peak) before"
-            find(sender, reason, isSevere: false, at: now)
+            recordFinding(sender, reason, isSevere: false, at: now)
         }
         let volumes = expire(at: now)
         return !volumes.isEmpty && clock.isAgreed ? volumeRecords(volumes, records, now) : []
@@ -100,7 +100,7 @@ extension SenderWatch {
             new.add(hour: count, at: now.wall)
             if old == nil { room -= 1 }
             guard new != old, old != nil || room >= 0 else { continue }
-            writes.append(RecordWrite(key: key, value: new.value, expiry: now.wall + UsualVolume.memory * 2))
+            writes.append(RecordWrite(key: key, value: new.value, expiry: now.wall + UsualVolume.peakRetention * 2))
         }
         return writes
     }
@@ -115,11 +115,11 @@ extension SenderWatch {
             let isTooOld = configuration.senderReputation.policy == .hold && !versions.mayWrite(3)
             return Problem(
                 .senderReputation, severity: .warning, subject: scope.key,
-                summary: "mail \(scope.words): \(finding.reason)",
+                summary: "mail \(scope.descriptionPhrase): \(finding.reason)",
                 effect: "providers may suspend the accounts through which all senders' mail goes",
                 automaticAction: "keeps delivering" + (isTooOld ? "; holds need: \(VersionGate.finalizeCommand)" : ""),
                 remedy:
-                    "stop it: baton reputation hold \(scope.options)  ·  if it is expected, exempt it in senderReputation"
+                    "stop it: baton reputation hold \(scope.commandLineOptions)  ·  if it is expected, exempt it in senderReputation"
             )
         }
     }

@@ -3,7 +3,7 @@ internal import Primitives
 /// The gossip record `senders`: a node's latest counts, in numbered batches. Gossip delivers only a record's newest value, so each
 /// value also repeats the most recent earlier batches.
 package struct SenderGossip: Sendable {
-    package struct News {
+    package struct PeerUpdate {
         var entries: [SenderWatch.Entry] = []
         var copies: [(key: UInt64, count: Int)] = []
         var names: [MailCategories.Name] = []
@@ -13,7 +13,7 @@ package struct SenderGossip: Sendable {
         package var isEmpty: Bool { entries.isEmpty && copies.isEmpty }
     }
 
-    static let record = "senders"
+    static let gossipKey = "senders"
     private static let maximumBatches = 16
     /// The size limit for all nodes' records together. Larger records could crowd heartbeats out of a gossip message.
     private static let maximumBytes = 24 << 10
@@ -21,8 +21,8 @@ package struct SenderGossip: Sendable {
     private var entries: [SenderWatch.Entry] = []
     private var copies: [UInt64: Int] = [:]
     private var batches: [[UInt8]] = []
-    private var next: UInt64 = 0
-    private var heard: [String: (incarnation: UInt64, next: UInt64)] = [:]
+    private var nextBatchNumber: UInt64 = 0
+    private var peerReadPositions: [String: (incarnation: UInt64, next: UInt64)] = [:]
 
     package init() {}
 
@@ -33,7 +33,7 @@ package struct SenderGossip: Sendable {
             if entry.scope != nil { entries.append(entry) }
         } else if entry.counts.tried > 0 {
             // A skipped number tells the peers that their totals are incomplete.
-            (entries, batches, next) = ([], [], next + 1)
+            (entries, batches, nextBatchNumber) = ([], [], nextBatchNumber + 1)
         }
     }
 
@@ -47,10 +47,10 @@ package struct SenderGossip: Sendable {
         var batch = ByteWriter()
         let budget = max(1024, SenderGossip.maximumBytes / nodes)
         let frequent = copies.sorted { ($0.value, $0.key) > ($1.value, $1.key) }.prefix(budget / 100)
-        batch.writeVariable(UInt64(frequent.count))
+        batch.writeVarint(UInt64(frequent.count))
         for (key, count) in frequent {
             batch.write(key)
-            batch.writeVariable(UInt64(count))
+            batch.writeVarint(UInt64(count))
         }
         var written = 0
         for entry in entries where batch.bytes.count < budget / 4 {
@@ -58,46 +58,48 @@ package struct SenderGossip: Sendable {
             let details: [String] = [scope?.broadcast ?? ""] + (names.map(entry.details) ?? [])
             for text in [scope?.user, scope?.client] { batch.writeString(text ?? "") }
             batch.writeString(details.joined(separator: "\0"))
-            for number in [entry.time, counts.tried, counts.first, counts.bounced, counts.complained] {
-                batch.writeVariable(UInt64(clamping: number))
+            for number in [entry.time, counts.tried, counts.firstTries, counts.bounced, counts.complained] {
+                batch.writeVarint(UInt64(clamping: number))
             }
             written += 1
         }
-        (entries, copies, next) = (Array(entries[written...]), [:], next + 1)
+        (entries, copies, nextBatchNumber) = (Array(entries[written...]), [:], nextBatchNumber + 1)
         batches = batches.suffix(SenderGossip.maximumBatches - 1) + [batch.bytes]
         while batches.reduce(0, { $0 + $1.count }) > budget { batches.removeFirst() }
         var value = ByteWriter()
         value.write(incarnation)
-        for (number, batch) in zip((next - UInt64(batches.count))..., batches) { value.writeField(number, batch) }
+        for (number, batch) in zip((nextBatchNumber - UInt64(batches.count))..., batches) {
+            value.writeField(number, batch)
+        }
         return value.bytes
     }
 
     /// The batches of a peer's record that were not read before.
-    package mutating func read(_ value: [UInt8], from node: String) -> News {
-        var (news, reader) = (News(), ByteReader(value))
+    package mutating func read(_ value: [UInt8], from node: String) -> PeerUpdate {
+        var (news, reader) = (PeerUpdate(), ByteReader(value))
         do throws(MalformedBytes) {
             let incarnation = try reader.read(UInt64.self)
             while !reader.isAtEnd {
-                let (number, range) = (try reader.readCounter(), try reader.readStringRange())
-                let expected = heard[node].flatMap { $0.incarnation == incarnation ? $0.next : nil } ?? 0
+                let (number, range) = (try reader.readOffsetOrEpoch(), try reader.readStringRange())
+                let expected = peerReadPositions[node].flatMap { $0.incarnation == incarnation ? $0.next : nil } ?? 0
                 guard number >= expected else { continue }
                 if number > expected { news.hasGap = true }
-                heard[node] = (incarnation, number &+ 1)
+                peerReadPositions[node] = (incarnation, number &+ 1)
                 var batch = ByteReader(value, in: range)
-                func count() throws(MalformedBytes) -> Int { Int(UInt32(clamping: try batch.readVariable())) }
+                func count() throws(MalformedBytes) -> Int { Int(UInt32(clamping: try batch.readVarint())) }
                 for _ in 0..<(try count()) { news.copies.append((try batch.read(UInt64.self), try count())) }
                 while !batch.isAtEnd {
                     let (user, client) = try (batch.readText(), batch.readText())
                     let details = try batch.readText().split(bytes: "\0", omittingEmptySubsequences: false)
                     var entry = try SenderWatch.Entry(
                         scope: SenderScope(user: user, client: client, broadcast: details.first ?? ""), time: count(),
-                        counts: .init(tried: count(), first: count(), bounced: count(), complained: count()))
+                        counts: .init(tried: count(), firstTries: count(), bounced: count(), complained: count()))
                     news.names += entry.read(details: details.dropFirst())
                     news.entries.append(entry)
                 }
             }
         } catch {
-            return News(hasGap: true)
+            return PeerUpdate(hasGap: true)
         }
         return news
     }

@@ -6,7 +6,7 @@ struct SenderHolds: Sendable {
     /// After this many holds for a sender's loops or broadcasts, the next one is widened.
     private static let maximumNarrowHolds = 10
     /// The same for the holds on lists, tags and bulk mail within a day. They are few, because a leaked key can change its tags.
-    static let maximumStrikes = 2
+    static let maximumCategoryHolds = 2
 
     private(set) var scopes: Set<SenderScope> = []
     private var bySender: [SenderScope: [(scope: SenderScope, rule: MailRule)]] = [:]
@@ -32,8 +32,10 @@ struct SenderHolds: Sendable {
     }
 
     /// How many of the sender's lists, tags or its bulk mail Baton has put on hold within the last day.
-    func strikes(of sender: SenderScope, at now: WallTime) -> Int {
-        bySender[sender]?.count { $0.scope.hasCategories && $0.rule.by == Node.ownName && now - $0.rule.at < .days(1) }
+    func recentCategoryHoldCount(of sender: SenderScope, at now: WallTime) -> Int {
+        bySender[sender]?.count {
+            $0.scope.hasCategories && $0.rule.by == Node.systemActorName && now - $0.rule.at < .days(1)
+        }
             ?? 0
     }
 
@@ -42,13 +44,13 @@ struct SenderHolds: Sendable {
         let (sender, held) = (scope.sender, scopes(of: scope.sender))
         if scope.content != nil {
             let contents = Set(held.compactMap(\.content))
-            return contents.count < Self.maximumNarrowHolds ? scope : sender.part(traffic: .repeated)
+            return contents.count < Self.maximumNarrowHolds ? scope : sender.narrowed(traffic: .repeated)
         }
         let isExhausted =
             scope.hasCategories
-            ? strikes(of: sender, at: now) >= Self.maximumStrikes
+            ? recentCategoryHoldCount(of: sender, at: now) >= Self.maximumCategoryHolds
             : held.count { $0.version == 3 } >= Self.maximumNarrowHolds
         guard isExhausted else { return scope }
-        return scope.categories.isBulk ? sender.part(traffic: .bulk) : sender
+        return scope.categories.isBulk ? sender.narrowed(traffic: .bulk) : sender
     }
 }

@@ -16,7 +16,7 @@ package struct SenderScope: Codable, Hashable, Sendable {
     package var list: String?
     /// One tag, or several with commas between them.
     package var tag: String?
-    /// An `AcceptRecord.repeatedContent` in hexadecimal digits.
+    /// An `AcceptRecord.repeatedContentHash` in hexadecimal digits.
     package var content: String?
     package var traffic: Traffic?
 
@@ -40,7 +40,7 @@ package struct SenderScope: Codable, Hashable, Sendable {
     /// All mail of the same sender.
     package var sender: SenderScope { SenderScope(senderOf: self) }
 
-    func part(to: Address? = nil, broadcast: JournalID? = nil, content: UInt32? = nil, traffic: Traffic? = nil)
+    func narrowed(to: Address? = nil, broadcast: JournalID? = nil, content: UInt32? = nil, traffic: Traffic? = nil)
         -> SenderScope
     {
         var part = sender
@@ -93,10 +93,12 @@ package struct SenderScope: Codable, Hashable, Sendable {
         ].compactMap { name, value in value.map { (name, $0) } }
     }
 
-    package var options: String { fields.map { "--\($0.name) \($0.value.shellQuoted)" }.joined(separator: " ") }
+    package var commandLineOptions: String {
+        fields.map { "--\($0.name) \($0.value.shellQuoted)" }.joined(separator: " ")
+    }
 
     /// The scope as a phrase to follow the word "mail", such as `of user shop to ann@example.net`.
-    package var words: String {
+    package var descriptionPhrase: String {
         var words = user.map { "of user \($0)" } ?? "from client \(client ?? "")"
         if let to { words += " to \(to)" }
         if let broadcast { words += " in broadcast \(broadcast)" }
@@ -112,7 +114,7 @@ package struct SenderScope: Codable, Hashable, Sendable {
     package var key: String {
         fields.map { name, value in
             switch name {
-            case "to": "to/" + String(nameKey(value.utf8), radix: 16)
+            case "to": "to/" + String(caseInsensitiveHash(value.utf8), radix: 16)
             case "list", "tag": "\(name)/" + hexadecimal(SHA256.hash(Array(value.utf8))).prefix(16)
             default: "\(name)/" + value.replacing(bytes: "/", with: "//")
             }

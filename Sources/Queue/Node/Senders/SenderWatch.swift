@@ -29,14 +29,14 @@ struct SenderWatch: Sendable {
     static let maximumFindings = 100
     private static let maximumDeadDomains = 1 << 15
     /// The seconds after a delivery during which a bounce or complaint about it is counted.
-    private static let memory = 7 * 86400
+    private static let retentionSeconds = 7 * 86400
 
     private(set) var cohorts: [SenderScope: Cohorts] = [:]
     /// Each sender's recipients in the current hour.
     private(set) var volumes: [SenderScope: Int] = [:]
     private(set) var findings: [SenderScope: Finding] = [:]
     /// The severe findings on which the node has yet to act.
-    private var urgent: [(scope: SenderScope, reason: String)] = []
+    private var pendingSevereFindings: [(scope: SenderScope, reason: String)] = []
     private var copies = CopyCounter()
     private var gossip = SenderGossip()
     private var names = CategoryNames()
@@ -78,18 +78,20 @@ struct SenderWatch: Sendable {
     mutating func count(_ repetition: Repetition, origin: UInt64, sender: () -> SenderScope?, nodes: Int, at now: Now) {
         for (address, copy) in repetition.copies {
             let key = copy ^ origin
-            if !releases.isEmpty, let scope = sender()?.part(to: address, content: repetition.content) {
+            if !releases.isEmpty, let scope = sender()?.narrowed(to: address, content: repetition.content) {
                 copies.forget(
-                    key, before: now.seconds - Double(now.wall.milliseconds - release(of: scope).milliseconds) / 1000)
+                    key,
+                    before: now.seconds - Double(now.wall.milliseconds - lastReleaseTime(of: scope).milliseconds) / 1000
+                )
             }
             guard let isLoop = copies.add(key, date: repetition.date, nodes: nodes, at: now.seconds) else { continue }
             gossip.add(copy: key)
             guard isLoop, let sender = sender() else { continue }
             let scope =
                 hasNarrowScopes
-                ? sender.part(to: repetition.isForAll ? nil : address, content: repetition.content)
-                : sender.part(to: address)
-            find(scope, "the same message is submitted again and again", isSevere: true, at: now)
+                ? sender.narrowed(to: repetition.isForAll ? nil : address, content: repetition.content)
+                : sender.narrowed(to: address)
+            recordFinding(scope, "the same message is submitted again and again", isSevere: true, at: now)
         }
     }
 
@@ -99,7 +101,7 @@ struct SenderWatch: Sendable {
 
     /// The fast path of each transaction. Returns false if the key is new; the caller then uses `count(_:key:at:)`.
     mutating func count(tried: Int, first: Int, key: UInt64) -> Bool {
-        recent[key]?.counts.add(Cohorts.Counts(tried: tried, first: first)) != nil
+        recent[key]?.counts.add(Cohorts.Counts(tried: tried, firstTries: first)) != nil
     }
 
     mutating func count(_ entry: Entry, key: UInt64, at now: Now) {
@@ -123,13 +125,13 @@ struct SenderWatch: Sendable {
     private mutating func markDeadDomain(_ entry: Entry) -> Bool {
         guard let domain = entry.deadDomain, let scope = entry.scope else { return false }
         if deadDomains.count >= SenderWatch.maximumDeadDomains { deadDomains = [] }
-        return !deadDomains.insert(domain ^ nameKey("\(entry.time / 86400) \(scope.key)".utf8)).inserted
+        return !deadDomains.insert(domain ^ caseInsensitiveHash("\(entry.time / 86400) \(scope.key)".utf8)).inserted
     }
 
     /// The scope of a reported message: its broadcast, or else its sender. Without `journal`, the broadcast is found by `sentAt`.
     func scope(of sender: SenderScope, journal: JournalID?, sentAt: WallTime) -> SenderScope {
         guard journal == nil else {
-            return cohorts[sender.part(broadcast: journal)] == nil ? sender : sender.part(broadcast: journal)
+            return cohorts[sender.narrowed(broadcast: journal)] == nil ? sender : sender.narrowed(broadcast: journal)
         }
         let running = cohorts.filter { $0.broadcast != nil && $0.user == sender.user && $1.covers(sentAt.unixSeconds) }
         return running.max { $0.value.tried < $1.value.tried }?.key ?? sender
@@ -159,26 +161,29 @@ struct SenderWatch: Sendable {
     }
 
     private mutating func add(_ entry: Entry, at now: Now) {
-        guard let scope = entry.scope, times(at: now).contains(entry.time), entry.time > release(of: scope).unixSeconds
+        guard let scope = entry.scope, countedTimeRange(at: now).contains(entry.time),
+            entry.time > lastReleaseTime(of: scope).unixSeconds
         else { return }
         if cohorts[scope] == nil, cohorts.count >= SenderWatch.maximumSenders {
             cohorts = cohorts.largerHalf(by: \.tried)
         }
         if volumes.count >= SenderWatch.maximumSenders { volumes = volumes.largerHalf { $0 } }
-        if entry.counts.first > 0 { volumes[scope.sender, default: 0] += entry.counts.first }
+        if entry.counts.firstTries > 0 { volumes[scope.sender, default: 0] += entry.counts.firstTries }
         var counts = entry.counts
         // Reports on a list that is held already must not count against the sender's other mail.
         if scope.broadcast == nil, holds.scopes(of: scope).contains(where: entry.mayBe) {
-            counts = Cohorts.Counts(tried: counts.tried, first: counts.first)
+            counts = Cohorts.Counts(tried: counts.tried, firstTries: counts.firstTries)
         }
         guard let index = cohorts[scope, default: Cohorts()].add(counts, of: entry.categories, at: entry.time) else {
             return
         }
-        judge(scope, after: counts, in: index, at: now)
+        checkBounceAndComplaintRates(scope, after: counts, in: index, at: now)
     }
 
     /// Judges all of a sender's mail together, as providers do, so that changing tags hide nothing.
-    private mutating func judge(_ scope: SenderScope, after added: Cohorts.Counts, in index: Int, at now: Now) {
+    private mutating func checkBounceAndComplaintRates(
+        _ scope: SenderScope, after added: Cohorts.Counts, in index: Int, at now: Now
+    ) {
         func check(_ measure: (Cohorts.Counts) -> Int, _ count: Int, _ rate: Double, _ words: String, isSevere: Bool)
             -> Bool
         {
@@ -187,13 +192,13 @@ struct SenderWatch: Sendable {
             else {
                 return false
             }
-            find(
+            recordFinding(
                 responsibleScope(of: run, by: measure, in: scope), "\(run.count) of \(run.tried) recipients \(words)",
                 isSevere: isSevere, at: now)
             return true
         }
         // Each narrow hold halves the count, so all of them together allow less than twice the first.
-        let strikes = min(holds.strikes(of: scope, at: now.wall), SenderHolds.maximumStrikes)
+        let strikes = min(holds.recentCategoryHoldCount(of: scope, at: now.wall), SenderHolds.maximumCategoryHolds)
         // SES reviews an account at 5 % bounces, and may pause it at 10 % bounces or 0.5 % complaints.
         if check(\.bounced, 150 >> strikes, 0.08, "bounced as unknown", isSevere: true) { return }
         if check(\.complained, 25, 0.004, "reported it as spam", isSevere: true) { return }
@@ -204,7 +209,8 @@ struct SenderWatch: Sendable {
     private func responsibleScope(of run: Cohorts.Run, by measure: (Cohorts.Counts) -> Int, in scope: SenderScope)
         -> SenderScope
     {
-        guard hasNarrowScopes, scope.broadcast == nil, let majority = cohorts[scope]?.majority(in: run, by: measure)
+        guard hasNarrowScopes, scope.broadcast == nil,
+            let majority = cohorts[scope]?.majorityCategories(in: run, by: measure)
         else { return scope }
         var part = scope
         var tags: [String] = []
@@ -221,15 +227,15 @@ struct SenderWatch: Sendable {
     }
 
     /// The range of try times, in Unix seconds, for which mail is counted. A later time can only come from a wrong clock.
-    private func times(at now: Now) -> ClosedRange<Int> {
+    private func countedTimeRange(at now: Now) -> ClosedRange<Int> {
         let known = Int(max(0, (now.instant - completeSince).inSeconds.rounded(.up)))
-        return now.wall.unixSeconds - min(known, SenderWatch.memory)...now.wall.unixSeconds + 60
+        return now.wall.unixSeconds - min(known, SenderWatch.retentionSeconds)...now.wall.unixSeconds + 60
     }
 
     // MARK: Findings
 
-    mutating func find(_ scope: SenderScope, _ reason: String, isSevere: Bool, at now: Now) {
-        if isSevere { urgent.append((scope, reason)) }
+    mutating func recordFinding(_ scope: SenderScope, _ reason: String, isSevere: Bool, at now: Now) {
+        if isSevere { pendingSevereFindings.append((scope, reason)) }
         // Mail loops get only a tenth of `maximumFindings`, so that they cannot crowd out findings about whole senders.
         let limit = SenderWatch.maximumFindings / (scope.isLoop ? 10 : 1)
         guard findings[scope].map({ isSevere || !$0.isSevere }) ?? (findings.count < limit) else { return }
@@ -238,7 +244,7 @@ struct SenderWatch: Sendable {
 
     /// The next hold that the findings call for.
     mutating func takeHold(at now: Now) -> (scope: SenderScope, reason: String)? {
-        while let (scope, reason) = urgent.popLast() {
+        while let (scope, reason) = pendingSevereFindings.popLast() {
             guard !holds.contains(scope) else { continue }
             let wider = holds.widened(scope, at: now.wall)
             guard wider != scope else { return (scope, reason) }
@@ -248,7 +254,7 @@ struct SenderWatch: Sendable {
     }
 
     /// Forgets the reports on mail whose hold has begun or ended.
-    mutating func follow(_ current: SenderHolds, at now: Now) {
+    mutating func updateHolds(_ current: SenderHolds, at now: Now) {
         for scope in current.scopes.subtracting(holds.scopes) where scope.hasCategories && !scope.isLoop {
             cohorts[scope.sender]?.discountReports(on: scope.categories)
             findings = findings.filter { $0.key.sender != scope.sender || $0.key.isLoop || $0.key.broadcast != nil }
@@ -264,7 +270,7 @@ struct SenderWatch: Sendable {
         holds = current
     }
 
-    private func release(of scope: SenderScope) -> WallTime {
+    private func lastReleaseTime(of scope: SenderScope) -> WallTime {
         releases[scope.sender]?.lazy.filter { $0.key.contains(scope) }.map(\.value).max() ?? .epoch
     }
 
@@ -280,7 +286,7 @@ struct SenderWatch: Sendable {
         findings = findings.filter { $0.value.until > now.instant }
         guard hour != now.wall.unixSeconds / 3600 else { return [:] }
         hour = now.wall.unixSeconds / 3600
-        let times = times(at: now)
+        let times = countedTimeRange(at: now)
         for index in cohorts.values.indices { cohorts.values[index].keep(times) }
         cohorts = cohorts.filter { !$0.value.all.isEmpty }
         releases = releases.mapValues { $0.filter { times.contains($0.value.unixSeconds) } }.filter {

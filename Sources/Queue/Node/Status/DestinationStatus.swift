@@ -3,7 +3,7 @@ internal import Primitives
 /// Reports backed-off destinations for `status`.
 extension Destinations {
     /// `status` reports a problem when at least this many messages are parked.
-    static let problematic = 100
+    static let parkedProblemThreshold = 100
 
     /// The number of domains that are backed off. Most tracked domains are not.
     var backedOffCount: Int {
@@ -42,7 +42,9 @@ extension Destinations {
 
     /// A single problem for all backed-off destinations, which names the worst and counts the others.
     func problem(at now: Now) -> Problem? {
-        guard parkedCount >= Destinations.problematic, let worst = worst(1, at: now).first else { return nil }
+        guard parkedCount >= Destinations.parkedProblemThreshold, let worst = worst(1, at: now).first else {
+            return nil
+        }
         let others = backedOffCount - 1
         let duration = (now.wall - worst.since).short
         let automaticAction: String

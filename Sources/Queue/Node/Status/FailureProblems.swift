@@ -7,7 +7,7 @@ extension UpstreamReport {
     func failureProblem(isOnlyUpstream: Bool) -> Problem? {
         guard let trouble else { return nil }
         var symptoms: [String] = []
-        let inRow = router.monitor.results[lane].run.failures
+        let inRow = router.monitor.results[lane].failureStreak.failures
         let percent = Int((trouble.failureShare * 100).rounded())
         let isLate = trouble.reply != nil && router.monitor.results[lane].lastFailure?.isLate == true
         if isLate {
@@ -27,7 +27,7 @@ extension UpstreamReport {
         var automaticAction = "tries other upstreams at once, and ejects this one if they do better"
         var effect = effect(of: trouble)
         if isLate { effect = "bounced mail is resent by another upstream if it was kept" }
-        if router.monitor.authoritative.has(upstream: lane) {
+        if router.monitor.authoritativeUpstreams.has(upstream: lane) {
             automaticAction =
                 "keeps using it, because it is authoritative; only the mail that it defers tries other upstreams"
             if isLate { effect = "that mail bounces, unless the account is at fault" }
@@ -48,7 +48,7 @@ extension UpstreamReport {
             .upstreamFailing, severity: trouble.movedTo.isEmpty && isStuck ? .degraded : .warning, subject: name,
             summary: "\(name) "
                 + (symptoms.isEmpty ? "accepts less mail than is waiting" : symptoms.joined(separator: " and ")),
-            says: trouble.reply, effect: effect, automaticAction: automaticAction,
+            remoteReply: trouble.reply, effect: effect, automaticAction: automaticAction,
             remedy: (mistake.map { "\($0) · " } ?? "")
                 + "check the provider's status page and your account: baton upstreams show \(name) · once it is fixed: "
                 + "baton upstreams reset \(name)")
@@ -63,16 +63,16 @@ extension UpstreamReport {
 
     func refusalProblem() -> Problem? {
         guard health.isRefusing else { return nil }
-        let run = router.monitor.results[lane].run
+        let run = router.monitor.results[lane].failureStreak
         let hasOthers = router.monitor.health.indices.contains {
             router.monitor.health[$0].isUsable && !router.monitor.health[$0].isRefusing
         }
-        let prefersOthers = hasOthers && !router.monitor.authoritative.has(upstream: lane)
+        let prefersOthers = hasOthers && !router.monitor.authoritativeUpstreams.has(upstream: lane)
         return Problem(
             .upstreamRefusing,
             severity: hasOthers || !router.monitor.results[lane].isCurrent(at: now.instant) ? .warning : .degraded,
             subject: name,
-            summary: "\(name) rejected the last \(run.failures) transactions", says: run.lastReply?.description,
+            summary: "\(name) rejected the last \(run.failures) transactions", remoteReply: run.lastReply?.description,
             effect: effect(of: trouble),
             automaticAction: (prefersOthers ? "prefers the route's other upstreams, and " : "")
                 + "uses one connection to \(name) until it accepts a message",
@@ -82,9 +82,9 @@ extension UpstreamReport {
 
     /// One problem for each of the few senders that the upstream rejects most.
     func rejectionProblems() -> [Problem] {
-        let isAuthoritative = router.monitor.authoritative.has(upstream: lane)
+        let isAuthoritative = router.monitor.authoritativeUpstreams.has(upstream: lane)
         // `bounces-dropped` reports the null sender.
-        let senders = router.monitor.rejectedSenders[lane].notable(at: now.instant).filter { $0.name != "<>" }
+        let senders = router.monitor.rejectedSenders[lane].reportableEntries(at: now.instant).filter { $0.name != "<>" }
         return senders.prefix(3).map { sender in
             let reason =
                 switch sender.objection {
@@ -102,7 +102,7 @@ extension UpstreamReport {
                 }
             return Problem(
                 .senderRejected, severity: .warning, subject: "\(sender.name) at \(name) \(reason)",
-                summary: "\(name) keeps rejecting mail from \(sender.name) \(reason)", says: sender.reply,
+                summary: "\(name) keeps rejecting mail from \(sender.name) \(reason)", remoteReply: sender.reply,
                 messages: sender.count, effect: "attempts were rejected", automaticAction: automaticAction,
                 remedy: (sender.objection == .sender
                     ? "verify the address at the provider, and check its SPF and DKIM records"
@@ -118,9 +118,9 @@ extension UpstreamReport {
         return Problem(
             .bounceStorm, severity: hasHeldMail ? .degraded : .warning, subject: name,
             summary: isStorm
-                ? "\(name) rejects nearly all mail: \(results.words) results are 5xx replies that do not clearly concern a recipient"
+                ? "\(name) rejects nearly all mail: \(results.rejectionSummary) results are 5xx replies that do not clearly concern a recipient"
                 : "\(name) rejected nearly all mail for a while, and that mail is still held",
-            says: isStorm ? results.run.lastReply?.description : nil,
+            remoteReply: isStorm ? results.failureStreak.lastReply?.description : nil,
             effect: "mail rejected this way is held, not bounced",
             automaticAction: "keeps sending, and stops holding mail once deliveries succeed again",
             remedy: "find the cause: baton upstreams show \(name) · once it is fixed: "
@@ -136,20 +136,22 @@ extension UpstreamReport {
             return nil
         }
         let hasOther = router.upstreams.indices.contains {
-            router.monitor.health[$0].isUsable && !router.monitor.silent.has(upstream: $0)
+            router.monitor.health[$0].isUsable && !router.monitor.silentUpstreams.has(upstream: $0)
         }
         var routing =
             hasOther
             ? "prefers each route's other upstreams for such mail"
             : "moves no mail, because no other upstream does better"
-        if router.monitor.authoritative.has(upstream: lane) { routing = "moves no mail, because it is authoritative" }
+        if router.monitor.authoritativeUpstreams.has(upstream: lane) {
+            routing = "moves no mail, because it is authoritative"
+        }
         if !state.isSilent { routing = "uses it again" }
-        if silence.isOfDomain || router.monitor.confirmations[lane].hasReportedInSilence {
+        if silence.isDomainSpecific || router.monitor.confirmations[lane].hasReportedInSilence {
             guard state.isSilent else { return nil }
             return Problem(
                 .upstreamSilent, severity: .warning, subject: name,
                 summary: "\(name) has not yet reported on its latest mail "
-                    + (silence.isOfDomain
+                    + (silence.isDomainSpecific
                         ? "to one domain, which may be deferring it" : "from one sender or to one domain"),
                 messages: overdue, effect: "kept messages are unconfirmed; other mail is not affected",
                 automaticAction: "\(routing), until a report on it arrives",
@@ -160,7 +162,7 @@ extension UpstreamReport {
             .upstreamSilent, severity: state.isSilent ? .degraded : .warning, subject: name,
             summary: silence.end.map { "\(name) reports again, but was silent for up to \(($0 - silence.start).short)" }
                 ?? "\(name) accepts mail, but has reported on none for up to \((now.wall - silence.start).short); "
-                + "it usually takes \((state.usual ?? .zero).short)",
+                + "it usually takes \((state.usualReportDelay ?? .zero).short)",
             messages: overdue, effect: "kept messages are unconfirmed, and may not have arrived",
             automaticAction: "\(routing); never resends this mail by itself",
             remedy: "check the account and its webhook at the provider · if the mail was lost: baton queue resend "

@@ -20,7 +20,8 @@ extension NodeStatus.JournalStatus {
             isSealed: held.isSealed,
             epoch: held.isOwned ? held.epoch : replica?.promisedEpoch ?? 0, owner: replica?.promise?.owner,
             leaseLeft: replica?.leaseLeft(at: now.instant), bytes: ByteCount(bytes: replica?.copy.end ?? held.end),
-            committed: replica?.committed ?? held.applied, unfinished: held.unfinished, copies: copies,
+            committed: replica?.committed ?? held.appliedOffset, unfinished: held.unfinishedMessageCount,
+            copies: copies,
             joining: joining,
             isWhole: replica?.copy.isWhole ?? false, hasProducer: !held.producer.cursor.value.isEmpty)
     }

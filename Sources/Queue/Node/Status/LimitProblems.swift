@@ -41,7 +41,7 @@ extension UpstreamReport {
         else { return nil }
         let wanted = Double(upstream.maximumConnections) * utilization * Self.connectionHeadroom
         let needed = Int(min(wanted, Double(Upstream.connectionRange.upperBound)).rounded(.up))
-        let others = router.limits.adjustable(upstream: lane, at: now.instant)
+        let others = router.limits.adjustableLimits(upstream: lane, at: now.instant)
             .filter { $0.used * utilization > $0.limit }.map { ", and its limit of \($0.name)" }
         return (
             .degraded, "its \(upstream.maximumConnections) connections carry",
@@ -64,7 +64,7 @@ extension UpstreamReport {
     }
 
     func budgetProblem() -> Problem? {
-        guard let budget = router.cost.overBudget(upstream: lane) else { return nil }
+        guard let budget = router.cost.exhaustedBudget(upstream: lane) else { return nil }
         let spent = router.cost.spent(upstream: lane)
         let (amount, period) = budget == .day ? (spent.day, "today") : (spent.month, "this month")
         return Problem(

@@ -5,7 +5,7 @@ package struct Membership: Sendable {
         package var name: String { status.replica.node }
 
         package func gossipText(_ key: String) -> String? {
-            status.says[key].map { String(decoding: $0, as: UTF8.self) }
+            status.gossipValues[key].map { String(decoding: $0, as: UTF8.self) }
         }
     }
 

@@ -55,7 +55,7 @@ extension MessageQueue {
             sender: message.reversePath?.description ?? "<>", user: message.userName,
             recipients: message.recipients.enumerated().map { position, recipient in
                 MessageStatus.RecipientStatus(
-                    address: recipient.address.description, state: message.word(for: position, at: now),
+                    address: recipient.address.description, state: message.stateName(for: position, at: now),
                     tries: Int(recipient.tries), due: destinations.due(of: recipient, at: now),
                     lastReply: recipient.lastReply,
                     upstream: recipient.upstream)
@@ -97,7 +97,7 @@ extension Message {
         }
     }
 
-    fileprivate func word(for recipient: Int, at now: Now) -> String {
+    fileprivate func stateName(for recipient: Int, at now: Now) -> String {
         if case .finished(let finish) = recipients.state(recipient) { return finish.rawValue }
         return state(of: recipient, at: now)?.rawValue ?? ""
     }

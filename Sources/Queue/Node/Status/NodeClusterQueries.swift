@@ -14,7 +14,7 @@ extension Node {
 
     /// Whether this node's own disk has the whole content. A commit proves only that some majority of the replicas has it.
     package func hasStored(_ content: ContentReference) -> Bool {
-        let end = content.runs.map { $0.offset + UInt64($0.count) }.max() ?? 0
+        let end = content.byteRanges.map { $0.offset + UInt64($0.count) }.max() ?? 0
         return cluster.storedEnd(of: content.journal) >= end
     }
 

@@ -7,7 +7,7 @@ internal import SMTP
 package struct RouteExplanation: Sendable {
     package struct Upstream: Sendable {
         package var name: String
-        package var why: Explanation
+        package var why: RoutingExplanation
         /// Nil for a relay host.
         package var siteLimits: SiteLimits?
     }
@@ -52,7 +52,7 @@ package struct UpstreamTrust: Sendable {
     /// The requested provider, or else all providers with notable results, lowest trust first.
     package var providers: [Provider]
     package var limits: [LimitUse]
-    package var spent: Cost.Spent
+    package var spent: CostTracker.Spent
     /// The reference time for `providers[].trust.nextProbe` and `.since`.
     package var now: Instant
 }
@@ -110,7 +110,7 @@ extension RouteExplanation {
             sender: subject.sender?.senderKey(user: subject.facts.user) ?? 0, domain: subject.recipient.destinationKey,
             provider: provider)
         let request = RoutingRequest(route: route, mail: mail, isNullSender: subject.sender == nil)
-        let next = router.next(request, idle: idle, random: random, at: now.instant)
+        let next = router.predictedUpstream(request, idle: idle, random: random, at: now.instant)
         let upstreams = router.explain(request, at: now.instant).map { why in
             let upstream = router.upstreams[why.upstream]
             let limits = upstream.kind == .mx ? SiteLimits(of: upstream, at: providers.name(provider)) : nil
@@ -119,7 +119,8 @@ extension RouteExplanation {
         self.init(
             matched: matched, provider: providers.name(provider),
             upstreams: upstreams,
-            next: next.map { router.upstreams[$0].name }, opening: router.opening(route: route, after: now.wall),
+            next: next.map { router.upstreams[$0].name },
+            opening: router.nextWindowOpening(route: route, after: now.wall),
             now: now.instant)
     }
 }
@@ -133,14 +134,15 @@ extension UpstreamTrust {
             let trust = router.monitor.reputation.trust(upstream: index, provider: id, at: now.instant)
             found = [UpstreamTrust.Provider(name: router.providers.name(id), trust: trust)]
         } else {
-            for (lane, id, trust) in router.monitor.reputation.notable(at: now.instant) where lane == index {
+            for (lane, id, trust) in router.monitor.reputation.degradedPairs(at: now.instant) where lane == index {
                 found.append(UpstreamTrust.Provider(name: router.providers.name(id), trust: trust))
             }
         }
         self.init(
             name: upstream, trust: router.monitor.reputation.trust(upstream: index, at: now.instant),
             hasFeedback: router.monitor.reputation.hasFeedback(upstream: index, at: now.instant), providers: found,
-            limits: router.limits.used(upstream: index, at: now.instant), spent: router.cost.spent(upstream: index),
+            limits: router.limits.limitUses(upstream: index, at: now.instant),
+            spent: router.cost.spent(upstream: index),
             now: now.instant)
     }
 }

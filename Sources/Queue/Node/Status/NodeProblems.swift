@@ -54,8 +54,9 @@ extension Node {
 
     /// One problem for each upstream that a mailbox provider blocks, or that is recovering from a block.
     private func reputationProblems(at now: Now) -> [Problem] {
-        router.monitor.reputation.notable(at: now.instant).compactMap { upstream, provider, trust in
-            guard trust.state != .open, !(router.monitor.off | router.monitor.authoritative).has(upstream: upstream)
+        router.monitor.reputation.degradedPairs(at: now.instant).compactMap { upstream, provider, trust in
+            guard trust.state != .open,
+                !(router.monitor.disabledUpstreams | router.monitor.authoritativeUpstreams).has(upstream: upstream)
             else { return nil }
             return report(onUpstream: upstream, at: now).blockProblem(at: router.providers.name(provider), trust)
         }

@@ -80,9 +80,9 @@ package struct NodeStatus: Sendable {
         /// Whether the peer's closed port has proved that its process is dead.
         package var isProvedDead: Bool
         /// The peer's gossip values: `state`, `address`, `version`, `zone` and others.
-        package var says: [String: [UInt8]]
+        package var gossipValues: [String: [UInt8]]
         package var isForgotten: Bool
-        /// Identifies the peer's process. After a restart it changes at once, while `says` may still be the old process's.
+        /// Identifies the peer's process. After a restart it changes at once, while `gossipValues` may still be the old process's.
         package var incarnation: UInt64?
     }
 
@@ -177,7 +177,7 @@ extension Node {
         let queue = count.status
         let sent = outbound.lanes.indices.reduce(0) { $0 + outbound.lanes[$1].recent.total(.sent, at: now.instant) }
         return NodeStatus(
-            state: state, isReady: admission(at: now) == nil, time: now.wall, queue: queue,
+            state: state, isReady: admissionRefusal(at: now) == nil, time: now.wall, queue: queue,
             recent: RecentTotals(statistics.recent, at: now.instant),
             acceptedPerSecond: statistics.recent.perSecond(.accepted, at: now.instant),
             sentPerSecond: statistics.recent.perSecond(.sent, at: now.instant),
@@ -185,7 +185,7 @@ extension Node {
                 report(onUpstream: $0, at: now).status(
                     sentByAll: sent, node: replica.node, hostname: configuration.hostname)
             },
-            trust: router.monitor.reputation.notable(at: now.instant).map {
+            trust: router.monitor.reputation.degradedPairs(at: now.instant).map {
                 NodeStatus.PairTrust(
                     upstream: outbound.lanes[$0.upstream].upstream.name, provider: router.providers.name($0.provider),
                     trust: $0.trust.trust)
@@ -203,7 +203,7 @@ extension Node {
             diskFree: diskSpace.free, diskTotal: diskSpace.total,
             problems: problems(queue, at: now),
             counters: statistics.allCounters(namedBy: router),
-            flow: flow.report(with: count.overdue, limit: router.timeToLeave, at: now.instant),
+            flow: flow.report(with: count.overdue, limit: router.overdueThreshold, at: now.instant),
             zone: configuration.zone, needsMajority: mayWrite(4) && !configuration.isStandalone)
     }
 

@@ -98,7 +98,7 @@ package struct Problem: Hashable, Sendable {
     package var upstream: String?
     package var summary: String
     /// The remote server's reply, if the problem has one.
-    package var says: String?
+    package var remoteReply: String?
     /// The number of affected messages. If it is set, the text of `effect` begins with this number.
     package var messages: Int?
     package var effect: String
@@ -106,14 +106,14 @@ package struct Problem: Hashable, Sendable {
     package var remedy: String
 
     package init(
-        _ kind: Kind, severity: Severity, subject: String? = nil, summary: String, says: String? = nil,
+        _ kind: Kind, severity: Severity, subject: String? = nil, summary: String, remoteReply: String? = nil,
         messages: Int? = nil, effect: String, automaticAction: String, remedy: String
     ) {
         self.kind = kind
         self.severity = severity
         self.subject = subject
         self.summary = summary
-        self.says = says
+        self.remoteReply = remoteReply
         self.messages = messages
         self.effect = messages.map { "\($0) \(effect)" } ?? effect
         self.automaticAction = automaticAction

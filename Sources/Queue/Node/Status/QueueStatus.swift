@@ -57,7 +57,7 @@ package struct QueueStatus: Codable, Hashable, Sendable {
 
     /// Subtracts messages that another node counts too. Their states are unknown, so they are subtracted from `due` first, which is
     /// the most likely state.
-    package mutating func leaveOut(_ count: Int) {
+    package mutating func subtractDoubleCounted(_ count: Int) {
         messages -= min(count, messages)
         var rest = count
         for part in [\QueueStatus.due, \.retrying, \.waitingForUpstream, \.held] {
@@ -91,7 +91,7 @@ package struct QueueCount: Sendable {
     package fileprivate(set) var status = QueueStatus()
     fileprivate(set) var overdue = OverdueMail()
     fileprivate var oldest: MessageID?
-    fileprivate var next = 0
+    fileprivate var nextSlot = 0
 
     package init() {}
 }
@@ -106,21 +106,21 @@ extension Node {
     /// Counts the next `most` slots, and returns true when the count is complete. A queue of up to `most` messages
     /// takes one call.
     package func count(_ count: inout QueueCount, most: Int, at now: Now) -> Bool {
-        let end = queue.count <= most ? queue.places : min(queue.places, count.next + most)
-        let listed = journals.listed(at: now, cluster)
+        let end = queue.count <= most ? queue.slotCount : min(queue.slotCount, count.nextSlot + most)
+        let listed = journals.journalsReportedHere(at: now, cluster)
         var status = count.status
         var overdue = count.overdue
-        var survey = OverdueSurvey(of: self, listed: listed, at: now)
+        var survey = OverdueClassifier(of: self, listed: listed, at: now)
         var cancelled = status.cancelled ?? 0
         var oldest: (id: MessageID, key: MessageKey)?
-        queue.forEach(in: count.next..<end) { key, message in
+        queue.forEach(in: count.nextSlot..<end) { key, message in
             if message.keptCount > 0, listed.contains(message.journal) {
                 let overdue = Dictionary(uniqueKeysWithValues: router.overdueUpstreams(of: message).map { ($0, 1) })
                 status.addKept(1, bytes: message.size, overdue: overdue)
             }
             // A bounce counts before its commit, because the message that it replaces has stopped counting.
-            let isQueued = message.isCommitted || message.concerns != nil
-            guard message.unfinished > 0, isQueued, listed.contains(message.journal) else { return }
+            let isQueued = message.isCommitted || message.originalMessageID != nil
+            guard message.unfinishedRecipientCount > 0, isQueued, listed.contains(message.journal) else { return }
             guard !message.isCancelled else {
                 cancelled += 1
                 return
@@ -136,8 +136,8 @@ extension Node {
             count.oldest = oldest.id
             status.oldest = QueueStatus.Oldest(queue[oldest.key], at: now)
         }
-        (count.status, count.next) = (status, end)
-        return end == queue.places
+        (count.status, count.nextSlot) = (status, end)
+        return end == queue.slotCount
     }
 }
 

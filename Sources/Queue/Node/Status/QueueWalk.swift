@@ -85,14 +85,14 @@ package struct QueueWalk: Sendable {
         _ queue: borrowing MessageQueue, listed: Set<JournalID>, _ providers: Providers, most: Int, at now: Now
     ) {
         guard let start = next else { return }
-        let places = start..<min(queue.places, start + min(most, queue.places))
+        let places = start..<min(queue.slotCount, start + min(most, queue.slotCount))
         queue.forEach(in: places) { key, message in
-            let candidates = filter.state == .unconfirmed ? message.keptCount : message.unfinished
+            let candidates = filter.state == .unconfirmed ? message.keptCount : message.unfinishedRecipientCount
             if candidates > 0, listed.contains(message.journal), matches(message, providers, at: now) {
                 add(message.id, key)
             }
         }
-        next = places.upperBound < queue.places ? places.upperBound : nil
+        next = places.upperBound < queue.slotCount ? places.upperBound : nil
     }
 
     /// Builds the status of about `most` recipients. Returns true when no match is left.
@@ -154,14 +154,16 @@ package struct QueueWalk: Sendable {
         return message.recipients.read(position) { recipient in
             if let to, !to.matches(recipient.address.bytes) { return false }
             if let scope = filter.sender, !scope.selects(message, to: recipient.address) { return false }
-            if let provider = filter.provider, !isAt(provider, recipient.address, providers) { return false }
+            if let provider = filter.provider, !matchesDomainOrProvider(provider, recipient.address, providers) {
+                return false
+            }
             return filter.upstream.map { $0 == recipient.upstream } ?? true
         }
     }
 
-    private func isAt(_ place: String, _ address: Address, _ providers: Providers) -> Bool {
+    private func matchesDomainOrProvider(_ place: String, _ address: Address, _ providers: Providers) -> Bool {
         let domain = address.domainKey
-        return domain == place || providers.name(providers.known(domain)) == place
+        return domain == place || providers.name(providers.peekProvider(domain)) == place
     }
 }
 
@@ -170,21 +172,22 @@ extension Node {
     package func list(_ filter: QueueFilter, limit: Int, at now: Now) -> (messages: [MessageStatus], matched: Int) {
         var walk = QueueWalk(filter, limit: limit)
         while !advance(&walk, most: .max, at: now) {}
-        return found(walk)
+        return searchResult(walk)
     }
 
     /// Does one turn's part of a search: scans `most` slots of the queue, and after the last slot builds the status of about
     /// `most` recipients. Returns true when the search is complete; do not call it again then.
     package func advance(_ walk: inout QueueWalk, most: Int, at now: Now) -> Bool {
         if walk.isScanning {
-            walk.scan(queue, listed: journals.listed(at: now, cluster), router.providers, most: most, at: now)
+            walk.scan(
+                queue, listed: journals.journalsReportedHere(at: now, cluster), router.providers, most: most, at: now)
         }
         return !walk.isScanning
             && walk.describeMatches(in: queue, waits.destinations, router.providers, most: most, at: now)
     }
 
     /// The result of a search. It has no messages unless the search is complete.
-    package func found(_ walk: QueueWalk) -> (messages: [MessageStatus], matched: Int) {
+    package func searchResult(_ walk: QueueWalk) -> (messages: [MessageStatus], matched: Int) {
         walk.result
     }
 }

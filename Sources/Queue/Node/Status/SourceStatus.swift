@@ -17,12 +17,12 @@ package struct SourceStatus: Codable, Hashable, Sendable {
 
 extension SourceWatch {
     /// Every sender meets some odd or dead receivers, so it takes this many affected messages to make a problem.
-    private static let notableBlocked = 3
-    private static let notableUnreachable = 10
+    private static let blockedProblemThreshold = 3
+    private static let unreachableProblemThreshold = 10
 
     func statuses(of upstream: Upstream, node: String, hostname: String, at now: Instant) -> [SourceStatus] {
         upstream.sourceAddresses.map { address in
-            let own = figures[address]
+            let own = statisticsByAddress[address]
             return SourceStatus(
                 node: node, address: address, helo: upstream.helo(from: address) ?? hostname, sent: own?.sent ?? 0,
                 deferred: own?.deferred ?? 0, failed: own?.failed ?? 0, trust: Int(((own?.trust ?? 1) * 100).rounded()),
@@ -35,9 +35,10 @@ extension SourceWatch {
             let all = blocks(of: address, at: now)
             let explicit = all.filter(\.isExplicit)
             let isNotable =
-                explicit.reduce(0) { $0 + $1.affected } >= Self.notableBlocked
+                explicit.reduce(0) { $0 + $1.affectedTransactionCount } >= Self.blockedProblemThreshold
                 || explicit.contains { $0.receiver == .provider($0.receiver.name) }
-            let notable = isNotable ? explicit : all.filter { $0.affected >= Self.notableUnreachable }
+            let notable =
+                isNotable ? explicit : all.filter { $0.affectedTransactionCount >= Self.unreachableProblemThreshold }
             guard let worst = notable.first else { return nil }
             let source = address.isEmpty ? upstream.name : "\(address) (\(upstream.name))"
             let more = notable.count > 1 ? " and \(notable.count - 1) more" : ""
@@ -46,7 +47,7 @@ extension SourceWatch {
                 summary:
                     "\(source) \(isNotable ? "is blocked at" : "gets no session at") \(worst.receiver.name)\(more), "
                     + "since \((now - worst.since).short) ago",
-                says: worst.reply,
+                remoteReply: worst.reply,
                 effect: "that mail takes another address or upstream; without one, it waits"
                     + (isNotable ? " or bounces" : ""),
                 automaticAction: "tries the address again with later mail",

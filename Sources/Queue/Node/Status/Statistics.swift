@@ -34,7 +34,7 @@ struct Statistics: Sendable {
     }
 
     /// Records the time from a takeover to its first delivery.
-    mutating func delivered(_ journal: JournalID, epoch: UInt64, after time: Duration) {
+    mutating func recordFirstDelivery(_ journal: JournalID, epoch: UInt64, after time: Duration) {
         if let position = takeovers.lastIndex(where: { $0.journal == journal && $0.epoch == epoch }) {
             takeovers[position].firstDelivery = time
         }
@@ -71,13 +71,13 @@ struct Statistics: Sendable {
             guard result.code >= 400 else { return }
             (status, kind) = (.deferred, .deferred)
         }
-        let delay = max(.zero, turn.now.wall - queue[key].start)
+        let delay = max(.zero, turn.now.wall - queue[key].earliestSendTime)
         if result.status == .delivered { counters.timeToSend.record(delay) }
         if result.status == .unanswered { counters.uncertain += 1 }
         recent.add(kind, at: turn.now.instant)
         if let lane {
             // The upstream's statistics count a 5xx reply as a bounce, even if the mail fails over or is held.
-            outbound.lanes[lane].count(status, as: result.code >= 500 ? .bounced : kind, at: turn.now.instant)
+            outbound.lanes[lane].adjustDemand(status, as: result.code >= 500 ? .bounced : kind, at: turn.now.instant)
         }
         let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
         add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))

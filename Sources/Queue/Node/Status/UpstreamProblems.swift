@@ -76,7 +76,7 @@ extension UpstreamReport {
         case .loginFailed(let reply):
             return Problem(
                 .upstreamLoginFailed, severity: severity, subject: name,
-                summary: "\(name) has been denying Baton access\(since)", says: reply, messages: messages,
+                summary: "\(name) has been denying Baton access\(since)", remoteReply: reply, messages: messages,
                 effect: effect,
                 automaticAction: "does not bounce mail because of this; retries \(next), then once a minute",
                 remedy: "check the account, password and source address; then: baton upstreams reset \(name)")
@@ -87,7 +87,7 @@ extension UpstreamReport {
     private func isBlockedByProvider(_ trust: Trust) -> Bool {
         let against = router.classifier.classify(
             code: nil, enhanced: "", text: trust.lastReply, provider: nil, stage: nil
-        ).against
+        ).attribution
         return upstream.kind == .mx || against == .upstream || trust.lastReply.contains(bytes: " IP")
             || trust.refusedInBlockByFeedback > 0 && !against.deniesAccess
     }
@@ -98,7 +98,7 @@ extension UpstreamReport {
         var since = ""
         if let began = trust.since {
             let ago = now.instant - began
-            since = ", since \((now.wall + (.zero - ago)).clock) (\(ago.short))"
+            since = ", since \((now.wall + (.zero - ago)).timeOfDayText) (\(ago.short))"
         }
         let fed = trust.refusedInBlockByFeedback
         let source = "\(trust.refusedInBlock - fed) in SMTP replies, \(fed) in \(name)'s event feed"
@@ -117,7 +117,7 @@ extension UpstreamReport {
             .upstreamBlocked, severity: .warning, subject: "\(name) at \(provider)",
             summary: "\(finding): \(trust.refusedInBlock) of the last "
                 + "\(trust.resultsInBlock) results failed\(since)",
-            says: trust.lastReply.isEmpty ? nil : "\(trust.lastReply) (\(source))",
+            remoteReply: trust.lastReply.isEmpty ? nil : "\(trust.lastReply) (\(source))",
             effect: effect, automaticAction: automaticAction,
             remedy:
                 "baton upstreams show \(name) --at \(provider.shellQuoted) · once it is fixed: "
@@ -143,7 +143,7 @@ extension UpstreamReport {
             subject: name,
             summary: "\(name) has failed its check for \((now.instant - finding.since).short): "
                 + "\(finding.failure.stage): \(finding.failure.text)",
-            says: finding.failure.reply?.shortened.description,
+            remoteReply: finding.failure.reply?.shortened.description,
             effect: hasOthers ? "it cannot take mail when it is needed" : "new mail will wait for it",
             automaticAction: isLogin
                 ? "tries the login rarely, so as not to lock the account, and when the password changes"
@@ -156,7 +156,7 @@ extension UpstreamReport {
             guard let reply = sender.rejection else { return nil }
             return Problem(
                 .senderRejected, severity: .warning, subject: "\(sender.address.domainKey) at \(name) in a check",
-                summary: "\(name) rejects the sender \(sender.address) in a check", says: reply,
+                summary: "\(name) rejects the sender \(sender.address) in a check", remoteReply: reply,
                 effect: "it cannot take this sender's mail when it is needed", automaticAction: "keeps checking it",
                 remedy: "verify the address at the provider, or take \(name) off this sender's route")
         }
@@ -165,5 +165,5 @@ extension UpstreamReport {
 
 extension WallTime {
     /// The time of day, such as `11:58:10Z`.
-    fileprivate var clock: String { String(rfc3339.dropFirst(11).prefix(8)) + "Z" }
+    fileprivate var timeOfDayText: String { String(rfc3339.dropFirst(11).prefix(8)) + "Z" }
 }

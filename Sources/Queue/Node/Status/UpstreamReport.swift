@@ -37,7 +37,7 @@ struct UpstreamReport {
         let all = sent + deferred + failed
         var status = UpstreamStatus(
             name: upstream.name, state: state,
-            wantedShare: router.wantedShare(lane), connections: load.connections,
+            wantedShare: router.configuredShare(lane), connections: load.connections,
             maximumConnections: upstream.maximumConnections)
         status.share = sentByAll > 0 ? Double(sent) / Double(sentByAll) : nil
         status.sentPerSecond = counts.perSecond(.sent, at: now.instant)
@@ -57,7 +57,7 @@ struct UpstreamReport {
         ]
         status.untested = tests.filter { !$0.1 }.map(\.0)
         status.trouble = trouble
-        status.bounceStorm = stormProblem(hasHeldMail: false).map { $0.says ?? "" }
+        status.bounceStorm = stormProblem(hasHeldMail: false).map { $0.remoteReply ?? "" }
         let moves = router.monitor.moves[lane].counts.map { (router.upstreams[$0.key].name, $0.value) }
         status.failovers = moves.isEmpty ? nil : Dictionary(moves, uniquingKeysWith: +)
         if status.state == .down { status.downAt = [node] }
@@ -72,13 +72,13 @@ struct UpstreamReport {
         status.tls = health.tls.isEmpty ? nil : health.tls
         status.trust = router.monitor.reputation.trust(upstream: lane, at: now.instant)
         status.blind =
-            !upstream.isConfirmed
+            !upstream.reportsDeliveryStatus
             && !router.monitor.reputation.hasFeedback(upstream: lane, at: now.instant)
-        if let lowest = router.monitor.reputation.lowest(upstream: lane, at: now.instant), lowest.trust < 100 {
+        if let lowest = router.monitor.reputation.lowestTrust(upstream: lane, at: now.instant), lowest.trust < 100 {
             status.lowestAt = .init(provider: router.providers.name(lowest.provider), trust: lowest.trust)
         }
         let confirmations = router.monitor.confirmations[lane].state
-        status.confirmationSeconds = confirmations.usual?.inSeconds
+        status.confirmationSeconds = confirmations.usualReportDelay?.inSeconds
         if confirmations.isWhollySilent {
             status.silentSeconds = confirmations.silence.map { (now.wall - $0.start).inSeconds }
         }
@@ -87,7 +87,7 @@ struct UpstreamReport {
                 of: upstream, node: node, hostname: hostname,
                 at: now.instant)
         }
-        status.limits = router.limits.used(upstream: lane, at: now.instant)
+        status.limits = router.limits.limitUses(upstream: lane, at: now.instant)
         if upstream.price != nil {
             let spent = router.cost.spent(upstream: lane)
             status.spentToday = spent.day
@@ -106,7 +106,7 @@ struct UpstreamReport {
         }
         if router.monitor.confirmations[lane].state.isWhollySilent { return .partial }
         if health.isRamping { return .ramping }
-        let isBlocked = router.monitor.reputation.notable(at: now.instant).contains {
+        let isBlocked = router.monitor.reputation.degradedPairs(at: now.instant).contains {
             $0.upstream == lane && $0.trust.state != .open
         }
         return isBlocked ? .partial : .up
@@ -116,8 +116,9 @@ struct UpstreamReport {
 extension UpstreamReport.Load {
     init(_ lane: borrowing Lane) {
         self.init(
-            connections: lane.pool.open, ready: lane.readyCount, waiting: lane.countWaiting(), isPaced: lane.isPaced,
-            isDownForConcurrency: lane.isDownForConcurrency, lackedQuota: lane.lackedQuota, recent: lane.recent,
+            connections: lane.pool.openCount, ready: lane.readyCount, waiting: lane.countWaiting(),
+            isPaced: lane.isPaced,
+            isDownForConcurrency: lane.isDownForConcurrency, lackedQuota: lane.lastQuotaExhaustion, recent: lane.recent,
             totals: lane.totals)
     }
 }

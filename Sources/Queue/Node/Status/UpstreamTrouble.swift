@@ -8,7 +8,7 @@ extension UpstreamStatus.Trouble {
     /// The upstream's current trouble; nil if it has none that is worth reporting.
     init?(of lane: Int, _ router: Router, isConnected: Bool, at now: Now) {
         let results = router.monitor.results[lane]
-        let ejections = router.monitor.outliers[lane].active(at: now.instant)
+        let ejections = router.monitor.outliers[lane].activeEjections(at: now.instant)
         let stall = isConnected ? router.monitor.congestion[lane].stalledFor : nil
         let move = router.monitor.moves[lane].last
         let isFailing = results.isFailing(at: now.instant) || !ejections.isEmpty

@@ -68,7 +68,7 @@ package enum FailoverPolicy {
             isRefusal: !concernsRecipient, blamesDestination: meaning.blamesDestination(reply, at: stage))
         // With direct delivery, one domain's denial of access says nothing about other domains.
         result.deniesAccess = !isDirect && meaning.deniesAccess(reply, at: stage, needsProof: context.isAuthoritative)
-        switch meaning.against {
+        switch meaning.attribution {
         case .forbidden where reply.isPermanent:
             // A retry could take another upstream.
             return Judgement(
@@ -76,12 +76,13 @@ package enum FailoverPolicy {
         case _ where result.deniesAccess:
             result.beginsGrace = isFinal
             let isBelieved = context.graceUsed >= accessGrace && context.hasDeliveredInGrace
-            result.action = .failOver(.permission, isPermanent: isFinal && isBelieved && meaning.against != .account)
-        case _ where isDirect && meaning.against.isThrottling:
+            result.action = .failOver(
+                .permission, isPermanent: isFinal && isBelieved && meaning.attribution != .account)
+        case _ where isDirect && meaning.attribution.isThrottling:
             // Only the site or the domain is slowed down.
             result.action = context.hasOtherUpstream ? .failOver(.permission, isPermanent: false) : .retryLater
         case .concurrency: result.action = .failOver(.permission, isPermanent: false)
-        case _ where meaning.against.isThrottling && !context.hasKnownProvider && stage != .mail:
+        case _ where meaning.attribution.isThrottling && !context.hasKnownProvider && stage != .mail:
             // One small domain's limit must not slow the mail to all domains without a known provider (NodeBackOff.swift).
             result.action = .failOver(.permission, isPermanent: false)
         case .pace:
@@ -90,9 +91,9 @@ package enum FailoverPolicy {
             result.deniesNode = reply.namesIPAddress
             result.action = .failOver(.permission, isPermanent: false)
         case _ where context.isAuthoritative && reply.isPermanent && !concernsRecipient:
-            result.isRefusal = meaning.against != .message
+            result.isRefusal = meaning.attribution != .message
             result.objection =
-                meaning.namesSpam ? .spam : meaning.replyClass == .badRecipient && stage == .rcpt ? nil : .policy
+                meaning.mentionsSpam ? .spam : meaning.replyClass == .badRecipient && stage == .rcpt ? nil : .policy
             result.action = isFinal ? .bounceUnlessStorm : .retryLater
         case .upstream:
             // A provider's customers can have blocks of their own.
@@ -109,7 +110,7 @@ package enum FailoverPolicy {
         where reply.isTransient && stage != .mail
             && (isDirect && !context.hasOtherUpstream || meaning.isCertainGreylisting):
             result.action = .retryLater
-        case _ where reply.isPermanent && meaning.namesSpam:
+        case _ where reply.isPermanent && meaning.mentionsSpam:
             result.isRefusal = !context.deliversOtherMail
             result.objection = .spam
             result.action = .failOver(.spam, isPermanent: isFinal)
@@ -140,13 +141,13 @@ package enum FailoverPolicy {
         case .account: .permission
         case .sender: .sender
         // Providers also call it a block when the receiver objects to the content or to the recipient.
-        case .block where meaning.map({ $0.against == .nothing || $0.against.isThrottling }) ?? true: .block
+        case .block where meaning.map({ $0.attribution == .nothing || $0.attribution.isThrottling }) ?? true: .block
         default: meaning.flatMap { cause(ofReport: reply, $0) }
         }
     }
 
     package static func cause(ofReport reply: Reply, _ meaning: Classification) -> Failure.Cause? {
-        switch meaning.against {
+        switch meaning.attribution {
         case .upstream: .block
         case .pace, .concurrency: reply.containsIPAddress ? .block : nil
         case .account: .permission
@@ -160,7 +161,7 @@ package enum FailoverPolicy {
     // MARK: The next upstream
 
     /// The best of the route's upstreams that have not been tried.
-    package enum Remaining: Sendable { case usable, unavailable, disabled, nothing }
+    package enum RemainingUpstreams: Sendable { case usable, unavailable, disabled, nothing }
 
     package enum Decision: Sendable {
         case failOver, retryLater, bounce
@@ -174,7 +175,9 @@ package enum FailoverPolicy {
     }
 
     /// - Parameter wereAllPermanent: Whether all earlier failures of this try were permanent.
-    package static func decide(after failure: Failure, remaining: Remaining, wereAllPermanent: Bool) -> Decision {
+    package static func decide(after failure: Failure, remaining: RemainingUpstreams, wereAllPermanent: Bool)
+        -> Decision
+    {
         switch remaining {
         case .usable: failure.cause == .spam ? .secondOpinion : .failOver
         // If the message itself may have caused the failure, do not wait for upstreams that an operator has disabled.

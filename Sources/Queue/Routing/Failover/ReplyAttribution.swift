@@ -5,29 +5,30 @@ extension Classification {
     /// Whether the reply concerns the recipient, so that every upstream would give it. For a relay host, the wording alone is not
     /// enough, and a temporary failure to resolve a domain may be caused by the relay host's own DNS.
     func concernsRecipient(_ reply: Reply, at stage: Stage, isDirect: Bool) -> Bool {
-        guard against == .recipient || against == .domain, stage != .mail || isDirect && reply.isPermanent else {
+        guard attribution == .recipient || attribution == .domain, stage != .mail || isDirect && reply.isPermanent
+        else {
             return false
         }
-        return isDirect || isCertain && (against == .recipient || reply.isPermanent)
+        return isDirect || isCertain && (attribution == .recipient || reply.isPermanent)
     }
 
     /// Whether a relay host rejects Baton's account, or denies relaying.
     ///
     /// - Parameter needsProof: Whether a vague "not allowed" for a recipient or a message counts as a verdict instead.
     func deniesAccess(_ reply: Reply, at stage: Stage, needsProof: Bool) -> Bool {
-        if against == .account || reply.concernsUpstream(at: stage) || reply.deniesClientHost { return true }
-        guard needsProof, reply.isPermanent, stage != .mail else { return against == .access }
-        return against == .access
+        if attribution == .account || reply.concernsUpstream(at: stage) || reply.deniesClientHost { return true }
+        guard needsProof, reply.isPermanent, stage != .mail else { return attribution == .access }
+        return attribution == .access
             && reply.mentions(
                 "relay", "rcpthosts", "authenticat", "login", "logged", "credential", "account", "suspended")
     }
 
     /// Whether an MX host refuses the client's IP address, so that it may accept the same mail from another.
     package func blocksAddress(_ reply: Reply, at stage: Stage) -> Bool {
-        guard !against.isThrottling, replyClass != .greylisted else { return false }
+        guard !attribution.isThrottling, replyClass != .greylisted else { return false }
         // Before MAIL, the host knows nothing else. 521 means that it accepts no mail at all (RFC 7504 §3).
-        if stage.isBeforeMail { return against == .upstream || reply.isPermanent && reply.code != 521 }
-        guard against == .upstream || reply.deniesClientHost else { return false }
+        if stage.isBeforeMail { return attribution == .upstream || reply.isPermanent && reply.code != 521 }
+        guard attribution == .upstream || reply.deniesClientHost else { return false }
         let hasOtherCause = reply.mentions(
             "sending domain", "domain reputation", "sender address", "dbl", "uribl", "surbl", "rate limit", "volume")
         return !hasOtherCause
@@ -40,7 +41,8 @@ extension Classification {
     var isCertainGreylisting: Bool { replyClass == .greylisted && isCertain }
 
     func blamesDestination(_ reply: Reply, at stage: Stage) -> Bool {
-        against == .destination || against == .domain || against == .nothing && concernsDestination(reply, at: stage)
+        attribution == .destination || attribution == .domain
+            || attribution == .nothing && concernsDestination(reply, at: stage)
     }
 }
 
@@ -65,7 +67,7 @@ extension Reply {
         return words.contains { folded.contains(Array($0.utf8)) }
     }
 
-    package var limitsSession: Bool {
+    package var mentionsSessionMessageLimit: Bool {
         mentions("messages", "mails")
             && mentions(
                 "this session", "one session", "per session", "this connection", "one connection", "per connection")

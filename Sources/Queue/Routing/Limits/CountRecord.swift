@@ -5,14 +5,14 @@ struct CountRecord: Sendable {
     /// An upper bound on the number sent, because it includes quota reserved in advance. Versions up to 0.3.0 read only this field.
     var value: Int
     /// For each hour of the day so far, a lower bound on the number sent from midnight to the end of that hour.
-    var hours: [Int] = []
+    var cumulativeHourlyCounts: [Int] = []
 
     /// An upper bound on the number sent from the start of this hour to the end of the day.
-    func use(fromHour hour: Int) -> Int { max(0, value - (hours.prefix(hour).last ?? 0)) }
+    func use(fromHour hour: Int) -> Int { max(0, value - (cumulativeHourlyCounts.prefix(hour).last ?? 0)) }
 
     func encoded() -> [UInt8] {
         var writer = ByteWriter()
-        for number in [value] + hours { writer.writeVariable(UInt64(number)) }
+        for number in [value] + cumulativeHourlyCounts { writer.writeVarint(UInt64(number)) }
         return writer.bytes
     }
 }
@@ -20,7 +20,9 @@ struct CountRecord: Sendable {
 extension CountRecord {
     init(reading bytes: [UInt8]) throws(MalformedBytes) {
         var reader = ByteReader(bytes)
-        self.init(value: try LimitsFormat.number(&reader))
-        while !reader.isAtEnd, hours.count < 24 { hours.append(try LimitsFormat.number(&reader)) }
+        self.init(value: try LimitsFormat.readNumber(&reader))
+        while !reader.isAtEnd, cumulativeHourlyCounts.count < 24 {
+            cumulativeHourlyCounts.append(try LimitsFormat.readNumber(&reader))
+        }
     }
 }

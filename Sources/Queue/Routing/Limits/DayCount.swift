@@ -13,15 +13,15 @@ struct DayCount: Hashable, Sendable {
     /// The number of the day since 1970, in UTC; nil before the wall clock is known.
     private(set) var day: Int?
     private(set) var used = 0
-    private var durable = 0
-    private var pending: (value: Int, at: Instant)?
+    private var durableReservation = 0
+    private var pendingReservation: (value: Int, at: Instant)?
     private(set) var writtenAt: Instant?
     /// Whether this node wrote its reservation so recently that one written by a peer at the same time may not have arrived yet.
     private(set) var mayConflictWithPeer = false
     /// The count that a previous process of this node recorded. It is included in `used`.
-    private var inherited = 0
+    private var previousProcessCount = 0
     /// For each hour of the day so far, the last value of `used` that `record(hour:)` saw in that hour.
-    private(set) var hours: [Int] = []
+    private(set) var cumulativeHourlyCounts: [Int] = []
 
     mutating func begin(day: Int) {
         self = DayCount()
@@ -30,39 +30,41 @@ struct DayCount: Hashable, Sendable {
 
     /// Applies this node's own cluster record: either a previous process's count, or the confirmation of a pending
     /// write.
-    mutating func recorded(_ record: CountRecord) {
+    mutating func applyOwnRecord(_ record: CountRecord) {
         if writtenAt == nil {
-            if record.value > inherited { hours = record.hours }
-            let value = max(record.value, inherited)
-            used += value - inherited
-            inherited = value
-            durable = max(durable, value)
-        } else if let pending, record.value >= pending.value {
-            durable = pending.value
-            self.pending = nil
+            if record.value > previousProcessCount { cumulativeHourlyCounts = record.cumulativeHourlyCounts }
+            let value = max(record.value, previousProcessCount)
+            used += value - previousProcessCount
+            previousProcessCount = value
+            durableReservation = max(durableReservation, value)
+        } else if let pendingReservation, record.value >= pendingReservation.value {
+            durableReservation = pendingReservation.value
+            self.pendingReservation = nil
         }
     }
 
     /// The durable reservation, which `used` must not exceed.
     mutating func reserved(at now: Instant) -> Int {
-        if let waiting = pending, now - waiting.at >= DayCount.durableAfter {
-            durable = waiting.value
-            pending = nil
+        if let waiting = pendingReservation, now - waiting.at >= DayCount.durableAfter {
+            durableReservation = waiting.value
+            pendingReservation = nil
         }
-        return durable
+        return durableReservation
     }
 
     mutating func consume(_ amount: Int) { used += amount }
 
     mutating func giveBack(_ amount: Int) {
-        used = max(inherited, used - amount)
-        for hour in hours.indices where hours[hour] > used { hours[hour] = used }
+        used = max(previousProcessCount, used - amount)
+        for hour in cumulativeHourlyCounts.indices where cumulativeHourlyCounts[hour] > used {
+            cumulativeHourlyCounts[hour] = used
+        }
     }
 
     /// Attributes the use since the last call to this hour of the day.
     mutating func record(hour: Int) {
-        while hours.count <= hour { hours.append(hours.last ?? 0) }
-        hours[hours.count - 1] = used
+        while cumulativeHourlyCounts.count <= hour { cumulativeHourlyCounts.append(cumulativeHourlyCounts.last ?? 0) }
+        cumulativeHourlyCounts[cumulativeHourlyCounts.count - 1] = used
     }
 
     /// The next reservation to write; nil if no write is due.
@@ -71,20 +73,20 @@ struct DayCount: Hashable, Sendable {
     ///   - ahead: The additional use expected during the next few writes; at least 1.
     ///   - allotment: This node's share, which caps the reservation.
     ///   - need: The size of the largest transaction that had to wait for this limit since the last call.
-    mutating func toWrite(ahead: Int, allotment: Int, need: Int, isIdle: Bool, at now: Instant) -> Int? {
+    mutating func takeReservationToWrite(ahead: Int, allotment: Int, need: Int, isIdle: Bool, at now: Instant) -> Int? {
         let age = writtenAt.map { now - $0 } ?? DayCount.writeInterval
         mayConflictWithPeer = age < DayCount.durableAfter
         let reserved = reserved(at: now)
         let isWaiting = !isIdle && used + max(1, need) > reserved
-        guard pending == nil, age >= DayCount.writeInterval || isWaiting else { return nil }
+        guard pendingReservation == nil, age >= DayCount.writeInterval || isWaiting else { return nil }
         let next = max(used, min(used + ahead, allotment))
         if next < reserved {
             // Lower the reservation only when idle: other nodes cannot use the surplus anyway while this node is alive.
             guard isIdle, reserved - next > ahead else { return nil }
-            durable = next
+            durableReservation = next
         } else {
             guard next > reserved, used + (ahead + 1) / 2 > reserved else { return nil }
-            pending = (next, now)
+            pendingReservation = (next, now)
         }
         writtenAt = now
         mayConflictWithPeer = true
@@ -92,7 +94,8 @@ struct DayCount: Hashable, Sendable {
     }
 
     static func == (a: DayCount, b: DayCount) -> Bool {
-        a.day == b.day && a.used == b.used && a.durable == b.durable && a.pending?.value == b.pending?.value
+        a.day == b.day && a.used == b.used && a.durableReservation == b.durableReservation
+            && a.pendingReservation?.value == b.pendingReservation?.value
     }
     func hash(into hasher: inout Hasher) {
         hasher.combine(day)
@@ -102,14 +105,14 @@ struct DayCount: Hashable, Sendable {
 
 /// Converts between wall times and UTC day numbers, counted from 1970-01-01.
 enum UTCDay {
-    private static let milliseconds: Int64 = 86_400_000
+    private static let millisecondsPerDay: Int64 = 86_400_000
 
     static func number(of wall: WallTime) -> Int {
-        Int((wall.milliseconds - (wall.milliseconds < 0 ? milliseconds - 1 : 0)) / milliseconds)
+        Int((wall.milliseconds - (wall.milliseconds < 0 ? millisecondsPerDay - 1 : 0)) / millisecondsPerDay)
     }
 
     static func start(of day: Int) -> WallTime {
-        let (product, overflow) = Int64(day).multipliedReportingOverflow(by: milliseconds)
+        let (product, overflow) = Int64(day).multipliedReportingOverflow(by: millisecondsPerDay)
         return WallTime(milliseconds: overflow ? (day < 0 ? .min : .max) : product)
     }
 }

@@ -4,14 +4,14 @@ internal import Primitives
 struct LimitsMember: Sendable {
     var name: String
     /// The version of this coordinator's grants that the node reports using; 0 for none.
-    var acknowledged: UInt64 = 0
+    var acknowledgedVersion: UInt64 = 0
     /// True if the node has not been heard from recently. It gets no new grants, and its old ones are not yet
     /// reassigned.
     var isSilent = false
     /// Whether the node uses an equal share of limits without a grant. Otherwise it uses nothing until it gets one.
     var usesEqualShare = false
     /// True if the node has restarted since the previous round.
-    var isNew = false
+    var hasRestarted = false
     var wants: [UInt64: LimitWant] = [:]
 }
 
@@ -24,25 +24,25 @@ struct LimitsMember: Sendable {
 ///
 /// This is a pure state machine: the caller supplies the time and carries the messages.
 struct LimitCoordinator: Sendable {
-    private struct Holding: Hashable, Sendable {
+    private struct NodeShare: Hashable, Sendable {
         /// The node's share in the latest version of the grants.
         var granted: Int
         /// The largest share that the node may still be using; at least `granted`.
-        var ceiling: Int
+        var maximumShareInUse: Int
         /// The last time at which the node had a nonzero share.
-        var heldAt: Instant
+        var lastHeldAt: Instant
         /// Since when the node has had a nonzero share without interruption.
-        var since: Instant
+        var heldSince: Instant
         /// The node's shares of a rate in the latest versions of the grants, oldest first.
-        var published: [Int] = []
+        var publishedShares: [Int] = []
     }
 
     private struct Allocation: Sendable {
         var kind: Limiter.Kind
         var total: Int
         var day: Int
-        var holdings: [String: Holding] = [:]
-        var wantedAt: Instant
+        var nodeShares: [String: NodeShare] = [:]
+        var lastDemandAt: Instant
         var changedAt: Instant
         /// The number of unreachable nodes, and the total share withheld for them in case they are cut off but still sending.
         var withheld = (nodes: 0, amount: 0)
@@ -51,14 +51,14 @@ struct LimitCoordinator: Sendable {
     /// How long a round waits for acknowledgements before it continues without them.
     private static let publishInterval = Duration.milliseconds(750)
     /// A limit without demand for this long reverts to equal shares.
-    private static let idle = Duration.seconds(10)
+    private static let idleTimeout = Duration.seconds(10)
     private static let rememberedVersions = 8
 
     let term: UInt64
     private(set) var version: UInt64 = 0
     private var publishedAt: Instant
     private var allocations: [UInt64: Allocation] = [:]
-    private var names: [String] = []
+    private var memberNames: [String] = []
     private let me: String
 
     init(term: UInt64, me: String, at now: Instant) {
@@ -79,13 +79,13 @@ struct LimitCoordinator: Sendable {
     ) -> Bool {
         acknowledge(members)
         let membership = members.map(\.name)
-        var isChanged = membership != names
-        let isSettled = members.allSatisfy { $0.isSilent || $0.acknowledged == version || $0.name == me }
+        var isChanged = membership != memberNames
+        let isSettled = members.allSatisfy { $0.isSilent || $0.acknowledgedVersion == version || $0.name == me }
         guard
             isChanged || isSettled || now - publishedAt >= LimitCoordinator.publishInterval
                 || members.contains(where: \.isSilent)
         else { return false }
-        names = membership
+        memberNames = membership
 
         var wanted: Set<UInt64> = []
         for member in members {
@@ -95,7 +95,7 @@ struct LimitCoordinator: Sendable {
         }
         for id in wanted.sorted() {
             let wants = members.map { $0.wants[id] }
-            guard let whole = LimitCoordinator.whole(of: wants) else { continue }
+            guard let whole = LimitCoordinator.mergedDemand(of: wants) else { continue }
             if allocations[id] == nil {
                 guard allocations.count < LimitsGrants.maximumLimits, wants.contains(where: { $0?.isActive ?? false })
                 else {
@@ -109,8 +109,8 @@ struct LimitCoordinator: Sendable {
             }
             guard var entry = allocations[id] else { continue }
             entry.total = whole.total
-            if wants.contains(where: { $0?.isActive ?? false }) { entry.wantedAt = now }
-            let isIdle = entry.kind != .day && now - entry.wantedAt >= LimitCoordinator.idle
+            if wants.contains(where: { $0?.isActive ?? false }) { entry.lastDemandAt = now }
+            let isIdle = entry.kind != .day && now - entry.lastDemandAt >= LimitCoordinator.idleTimeout
             let used = elsewhere(id, entry.day)
             let missing = known - members.count
             LimitCoordinator.withhold(&entry, for: missing >= quorum ? missing : 0, of: known, wants, elsewhere: used)
@@ -121,12 +121,12 @@ struct LimitCoordinator: Sendable {
             }
             allocations[id] = entry
         }
-        if retire(members, wanted, known: known, at: now) { isChanged = true }
+        if retireIdleLimits(members, wanted, known: known, at: now) { isChanged = true }
         guard isChanged else { return false }
         version += 1
         publishedAt = now
         rememberShares()
-        applyOwn()
+        applyOwnGrants()
         return true
     }
 
@@ -135,10 +135,10 @@ struct LimitCoordinator: Sendable {
         var grants = LimitsGrants()
         grants.term = term
         grants.version = version
-        grants.nodes = Array(names.prefix(LimitsGrants.maximumNodes))
+        grants.nodes = Array(memberNames.prefix(LimitsGrants.maximumNodes))
         var room = LimitsGrants.maximumBytes - 64 - grants.nodes.reduce(0) { $0 + $1.utf8.count + 2 }
         for (id, entry) in allocations.sorted(by: { $0.key < $1.key }) {
-            let shares = grants.nodes.map { entry.holdings[$0]?.granted ?? 0 }
+            let shares = grants.nodes.map { entry.nodeShares[$0]?.granted ?? 0 }
             room -= 14 + 4 * shares.count
             guard room >= 0 else { break }
             grants.entries[id] = LimitsGrants.Entry(day: entry.day, shares: shares)
@@ -149,7 +149,7 @@ struct LimitCoordinator: Sendable {
     // MARK: Steps of a round
 
     /// Merges the nodes' views of one limit: the latest day, and the lowest total that any node has configured.
-    private static func whole(of wants: [LimitWant?]) -> LimitWant? {
+    private static func mergedDemand(of wants: [LimitWant?]) -> LimitWant? {
         var whole: LimitWant?
         for case let want? in wants {
             guard var best = whole else {
@@ -181,9 +181,9 @@ struct LimitCoordinator: Sendable {
 
     private mutating func rememberShares() {
         for (id, entry) in allocations where entry.kind == .rate {
-            for (name, holding) in entry.holdings {
-                allocations[id]?.holdings[name]?.published =
-                    holding.published.suffix(Self.rememberedVersions - 1) + [holding.granted]
+            for (name, holding) in entry.nodeShares {
+                allocations[id]?.nodeShares[name]?.publishedShares =
+                    holding.publishedShares.suffix(Self.rememberedVersions - 1) + [holding.granted]
             }
         }
     }
@@ -192,22 +192,26 @@ struct LimitCoordinator: Sendable {
         let present = Dictionary(uniqueKeysWithValues: members.map { ($0.name, $0) })
         for id in allocations.keys {
             guard var entry = allocations[id] else { continue }
-            for (name, var holding) in entry.holdings {
-                guard let member = present[name], !member.isNew else {
-                    entry.holdings[name] = nil
+            for (name, var holding) in entry.nodeShares {
+                guard let member = present[name], !member.hasRestarted else {
+                    entry.nodeShares[name] = nil
                     continue
                 }
                 let use = member.wants[id].map { $0.day == entry.day && entry.kind != .rate ? $0.use : 0 } ?? 0
-                if member.acknowledged == version || name == me {
-                    holding.ceiling = holding.granted
-                } else if member.acknowledged < version, version - member.acknowledged < holding.published.count {
+                if member.acknowledgedVersion == version || name == me {
+                    holding.maximumShareInUse = holding.granted
+                } else if member.acknowledgedVersion < version,
+                    version - member.acknowledgedVersion < holding.publishedShares.count
+                {
                     // While demand fluctuates, a node may always be a version behind.
-                    holding.ceiling = holding.published.suffix(Int(version - member.acknowledged) + 1).reduce(
+                    holding.maximumShareInUse = holding.publishedShares.suffix(
+                        Int(version - member.acknowledgedVersion) + 1
+                    ).reduce(
                         holding.granted, max)
                 }
                 // Open connections and used quota count even if they exceed the grant.
-                holding.ceiling = max(holding.ceiling, use)
-                entry.holdings[name] = holding
+                holding.maximumShareInUse = max(holding.maximumShareInUse, use)
+                entry.nodeShares[name] = holding
             }
             allocations[id] = entry
         }
@@ -218,12 +222,13 @@ struct LimitCoordinator: Sendable {
         _ id: UInt64, _ whole: LimitWant, _ members: [LimitsMember], known: Int, at now: Instant
     ) {
         var entry = Allocation(
-            kind: whole.kind, total: whole.total, day: whole.day, wantedAt: now, changedAt: .init(nanoseconds: 0))
+            kind: whole.kind, total: whole.total, day: whole.day, lastDemandAt: now, changedAt: .init(nanoseconds: 0))
         for member in members {
             var has = LimitCoordinator.assumedShare(of: member, id, whole, known: known)
             // A node that was waiting for a coordinator may since have applied older grants, which give it an equal share.
             if version > 0, !member.usesEqualShare, whole.kind != .day { has = max(has, whole.total / max(1, known)) }
-            entry.holdings[member.name] = Holding(granted: has, ceiling: has, heldAt: now, since: now)
+            entry.nodeShares[member.name] = NodeShare(
+                granted: has, maximumShareInUse: has, lastHeldAt: now, heldSince: now)
         }
         allocations[id] = entry
     }
@@ -244,11 +249,11 @@ struct LimitCoordinator: Sendable {
     ) -> Bool {
         let whole = LimitWant(kind: entry.kind, total: entry.total, day: entry.day)
         var holdings = members.map { member in
-            entry.holdings[member.name]
-                ?? Holding(
+            entry.nodeShares[member.name]
+                ?? NodeShare(
                     granted: 0,
-                    ceiling: LimitCoordinator.assumedShare(of: member, id, whole, known: known),
-                    heldAt: Instant(nanoseconds: 0), since: now)
+                    maximumShareInUse: LimitCoordinator.assumedShare(of: member, id, whole, known: known),
+                    lastHeldAt: Instant(nanoseconds: 0), heldSince: now)
         }
         let targets = self.targets(entry, wants, members, holdings, elsewhere: elsewhere, at: now)
         var isChanged = false
@@ -262,26 +267,26 @@ struct LimitCoordinator: Sendable {
                 }
                 if members[index].name == me {
                     let open = entry.kind == .rate ? 0 : wants[index].map { $0.day == entry.day ? $0.use : 0 } ?? 0
-                    holdings[index].ceiling = max(holdings[index].granted, open)
+                    holdings[index].maximumShareInUse = max(holdings[index].granted, open)
                 }
-                room -= holdings[index].ceiling
+                room -= holdings[index].maximumShareInUse
             }
             for index in holdings.indices where targets[index] > holdings[index].granted {
                 // Raising a grant up to its ceiling uses none of `room`, because the ceiling was already subtracted from it.
-                let ceiling = holdings[index].ceiling
+                let ceiling = holdings[index].maximumShareInUse
                 let raised = min(targets[index], ceiling + max(0, room))
                 guard raised > holdings[index].granted else { continue }
                 room -= max(0, raised - ceiling)
-                if holdings[index].granted == 0 { holdings[index].since = now }
+                if holdings[index].granted == 0 { holdings[index].heldSince = now }
                 holdings[index].granted = raised
-                holdings[index].ceiling = max(ceiling, raised)
+                holdings[index].maximumShareInUse = max(ceiling, raised)
                 isChanged = true
             }
             if isChanged { entry.changedAt = now }
         }
         for (index, member) in members.enumerated() {
-            if holdings[index].granted > 0 { holdings[index].heldAt = now }
-            entry.holdings[member.name] = holdings[index]
+            if holdings[index].granted > 0 { holdings[index].lastHeldAt = now }
+            entry.nodeShares[member.name] = holdings[index]
         }
         return isChanged
     }
@@ -289,7 +294,7 @@ struct LimitCoordinator: Sendable {
     /// Whether to change the grants to the target shares. Small differences are ignored, unless a node has no share or part of the
     /// limit is unassigned.
     private func shouldRebalance(
-        _ entry: Allocation, _ targets: [Int], _ holdings: [Holding], _ wants: [LimitWant?], at now: Instant
+        _ entry: Allocation, _ targets: [Int], _ holdings: [NodeShare], _ wants: [LimitWant?], at now: Instant
     ) -> Bool {
         var largest = 0
         var isStarved = false
@@ -304,7 +309,7 @@ struct LimitCoordinator: Sendable {
         case .day:
             return largest > max(1, entry.total / 50)
                 || zip(wants, holdings).contains {
-                    ($0?.need ?? 0) > 0 && $1.granted - ($0?.use ?? 0) < ($0?.need ?? 0)
+                    ($0?.largestRefusedAmount ?? 0) > 0 && $1.granted - ($0?.use ?? 0) < ($0?.largestRefusedAmount ?? 0)
                 }
         case .connections, .transactions:
             return largest > entry.total / 10 && now - entry.changedAt >= .seconds(2)
@@ -313,7 +318,7 @@ struct LimitCoordinator: Sendable {
     }
 
     private func targets(
-        _ entry: Allocation, _ wants: [LimitWant?], _ members: [LimitsMember], _ holdings: [Holding], elsewhere: Int,
+        _ entry: Allocation, _ wants: [LimitWant?], _ members: [LimitsMember], _ holdings: [NodeShare], elsewhere: Int,
         at now: Instant
     ) -> [Int] {
         let counted = zip(members, wants).map { member, want -> LimitWant? in
@@ -325,21 +330,21 @@ struct LimitCoordinator: Sendable {
         case .rate:
             let parts = Apportionment.divided(
                 entry.total - elsewhere,
-                wants: responsive.map { Double(counted[$0]?.due ?? 0) + Double(counted[$0]?.use ?? 0) / 1000 })
+                wants: responsive.map { Double(counted[$0]?.waitingCount ?? 0) + Double(counted[$0]?.use ?? 0) / 1000 })
             for (index, part) in zip(responsive, parts) { targets[index] = part }
         case .day:
             let used = members.indices.map {
-                max(counted[$0]?.use ?? 0, members[$0].isSilent ? holdings[$0].ceiling : 0)
+                max(counted[$0]?.use ?? 0, members[$0].isSilent ? holdings[$0].maximumShareInUse : 0)
             }
             var left = max(0, entry.total - elsewhere - used.reduce(0, +))
             // First grant each node enough for its largest waiting transaction, or nothing: a smaller amount would be useless.
             for index in responsive {
-                let need = counted[index]?.need ?? 0
+                let need = counted[index]?.largestRefusedAmount ?? 0
                 let extra = need <= left ? need : 0
                 targets[index] = used[index] + extra
                 left -= extra
             }
-            let parts = Apportionment.divided(left, wants: responsive.map { Double(counted[$0]?.due ?? 0) })
+            let parts = Apportionment.divided(left, wants: responsive.map { Double(counted[$0]?.waitingCount ?? 0) })
             for (index, part) in zip(responsive, parts) { targets[index] += part }
         case .connections, .transactions:
             let parts = connections(
@@ -351,27 +356,27 @@ struct LimitCoordinator: Sendable {
 
     /// Divides a connection limit. If it is too low to give each node one, the nodes take turns: when a turn ends, the connection
     /// goes to the node that has waited longest.
-    private func connections(_ total: Int, _ wants: [LimitWant?], _ holdings: [Holding], at now: Instant) -> [Int] {
+    private func connections(_ total: Int, _ wants: [LimitWant?], _ holdings: [NodeShare], at now: Instant) -> [Int] {
         // If connections are plentiful, an idle node keeps one, so that its next message need not wait for a new grant.
         let least = total >= 4 * wants.count ? 1 : 0
-        let sizes = wants.map { min(total, max(least, $0?.use ?? 0, $0?.due ?? 0)) }
+        let sizes = wants.map { min(total, max(least, $0?.use ?? 0, $0?.waitingCount ?? 0)) }
         let wanting = sizes.indices.filter { sizes[$0] > 0 }
-        let turn = LimitCoordinator.turn(of: total, among: wanting.count)
-        func isInTurn(_ index: Int) -> Bool { holdings[index].granted > 0 && now - holdings[index].since < turn }
+        let turn = LimitCoordinator.turnDuration(of: total, among: wanting.count)
+        func isInTurn(_ index: Int) -> Bool { holdings[index].granted > 0 && now - holdings[index].heldSince < turn }
         let order = wanting.sorted { one, another in
             let keep = (isInTurn(one), isInTurn(another))
             if keep.0 != keep.1 { return keep.0 }
             let held = (holdings[one].granted > 0, holdings[another].granted > 0)
             if held.0 != held.1 { return held.1 }
-            if held.0 { return (holdings[one].since, one) > (holdings[another].since, another) }
-            return (holdings[one].heldAt, one) < (holdings[another].heldAt, another)
+            if held.0 { return (holdings[one].heldSince, one) > (holdings[another].heldSince, another) }
+            return (holdings[one].lastHeldAt, one) < (holdings[another].lastHeldAt, another)
         }
         return Apportionment.connections(total, wants: sizes, order: order)
     }
 
     /// How long a node keeps a connection slot that other nodes are waiting for, chosen so that no node waits 5 s. Handing the slot
     /// over is assumed to take half a second.
-    static func turn(of total: Int, among wanting: Int) -> Duration {
+    static func turnDuration(of total: Int, among wanting: Int) -> Duration {
         guard total > 0, wanting > total else { return .seconds(2) }
         let rounds = (wanting + total - 1) / total
         return min(max(.seconds(4) / rounds - .milliseconds(500), .milliseconds(300)), .seconds(2))
@@ -379,21 +384,21 @@ struct LimitCoordinator: Sendable {
 
     /// Returns idle limits to equal shares. A limit is dropped from the grants once no node can be using a larger
     /// share.
-    private mutating func retire(
+    private mutating func retireIdleLimits(
         _ members: [LimitsMember], _ wanted: Set<UInt64>, known: Int, at now: Instant
     ) -> Bool {
         var isChanged = false
         for (id, var entry) in allocations
-        where now - entry.wantedAt >= LimitCoordinator.idle && (entry.kind != .day || !wanted.contains(id)) {
+        where now - entry.lastDemandAt >= LimitCoordinator.idleTimeout && (entry.kind != .day || !wanted.contains(id)) {
             let equalShare = entry.total / max(1, known)
-            if entry.holdings.values.allSatisfy({ $0.ceiling <= equalShare }) {
+            if entry.nodeShares.values.allSatisfy({ $0.maximumShareInUse <= equalShare }) {
                 allocations[id] = nil
                 isChanged = true
                 continue
             }
-            for (name, var holding) in entry.holdings where holding.granted > equalShare {
+            for (name, var holding) in entry.nodeShares where holding.granted > equalShare {
                 holding.granted = equalShare
-                entry.holdings[name] = holding
+                entry.nodeShares[name] = holding
                 isChanged = true
             }
             allocations[id] = entry
@@ -402,10 +407,10 @@ struct LimitCoordinator: Sendable {
     }
 
     /// The coordinator applies its own grants at once, so they need no acknowledgement.
-    private mutating func applyOwn() {
+    private mutating func applyOwnGrants() {
         for id in allocations.keys {
-            guard let holding = allocations[id]?.holdings[me] else { continue }
-            allocations[id]?.holdings[me]?.ceiling = holding.granted
+            guard let holding = allocations[id]?.nodeShares[me] else { continue }
+            allocations[id]?.nodeShares[me]?.maximumShareInUse = holding.granted
         }
     }
 }

@@ -14,13 +14,13 @@ struct Limiter: Sendable {
     }
 
     /// The share that represents 100% of a rate.
-    static let whole = 1_000_000
+    static let fullRateShare = 1_000_000
 
     let key: String
     /// The hash of `key`, which identifies the limit on every node.
     let id: UInt64
     let kind: Kind
-    let counted: Rate.Counted
+    let counted: Rate.CountedUnit
     let period: Duration
     /// The cluster-wide limit: per period, per day, or for simultaneous use. Throttling, warm-up plans and budgets
     /// change it.
@@ -28,9 +28,9 @@ struct Limiter: Sendable {
     /// This node's share, in the units of `kind`.
     private(set) var share = 0
 
-    /// True if throttling (`Pace`) created this limiter, not the configuration.
-    var isPace = false
-    /// True if a daily limit applies to a sliding 24 hours instead of a UTC day. Both `carried` and today's use then count.
+    /// True if throttling (`RateThrottle`) created this limiter, not the configuration.
+    var isThrottle = false
+    /// True if a daily limit applies to a sliding 24 hours instead of a UTC day. Both `usageFromYesterday` and today's use then count.
     var isRolling = false
 
     private(set) var bucket: TokenBucket
@@ -39,22 +39,22 @@ struct Limiter: Sendable {
     /// For a rolling limit, this node's exact count for yesterday, until it is written to the cluster record.
     var finalCount: (day: Int, record: CountRecord)?
     /// For a rolling limit, the cluster's use yesterday that still falls within the last 24 hours, rounded up to whole hours.
-    var carried = 0
-    /// The sum of the other nodes' recorded counts for today, plus `carried`.
-    var elsewhere = 0
+    var usageFromYesterday = 0
+    /// The sum of the other nodes' recorded counts for today, plus `usageFromYesterday`.
+    var usageElsewhere = 0
     /// The number of connections or transactions that are open on this node.
-    var open = 0
+    var openCount = 0
     /// The mail waiting on this node, as reported since the last `publish`.
-    var due = 0
+    var waitingCount = 0
     /// How many requests had to wait since the last `publish`. `need` is the largest of their amounts.
     private(set) var refusals = 0
-    private(set) var need = 0
+    private(set) var largestRefusedAmount = 0
     /// When this node last had demand for the limit. Only limits with recent demand or a grant are published.
-    var wantedAt: Instant?
+    var lastDemandAt: Instant?
     /// The demand at the last `publish`.
-    private(set) var lastDue = 0
+    private(set) var lastPublishedDemand = 0
 
-    init(key: String, kind: Kind, counted: Rate.Counted, period: Duration, limit: Double) {
+    init(key: String, kind: Kind, counted: Rate.CountedUnit, period: Duration, limit: Double) {
         self.key = key
         self.kind = kind
         self.counted = counted
@@ -70,10 +70,10 @@ struct Limiter: Sendable {
     }
 
     /// The sum of shares that the cluster can hand out, in the units of `kind`.
-    var total: Int { kind == .rate ? Limiter.whole : Int(min(max(limit, 0), 1e12)) }
+    var total: Int { kind == .rate ? Limiter.fullRateShare : Int(min(max(limit, 0), 1e12)) }
 
     /// The part of `total` that the nodes can divide now.
-    var available: Int { max(0, total - carried) }
+    var available: Int { max(0, total - usageFromYesterday) }
 
     /// The largest part of a daily limit that a node reserves in advance. Only a single larger transaction can exceed it.
     var largestReservation: Int { max(10, total / 20) }
@@ -81,7 +81,7 @@ struct Limiter: Sendable {
     func amount(_ recipients: Int) -> Int { counted == .messages ? 1 : max(1, recipients) }
 
     /// Takes over the use and share of the limiter that had this key before a reload, keeping the new limit.
-    mutating func resume(_ before: Limiter) {
+    mutating func inheritState(_ before: Limiter) {
         guard before.kind == kind, before.period == period, before.counted == counted else { return }
         let (limit, isRolling) = (limit, isRolling)
         self = before
@@ -96,12 +96,12 @@ struct Limiter: Sendable {
     mutating func set(share: Int, at now: Instant) {
         self.share = share
         guard kind == .rate else { return }
-        let rate = limit / period.inSeconds * min(1, Double(share) / Double(Limiter.whole))
-        bucket.set(rate: rate, capacity: max(1, rate * burst), at: now)
+        let rate = limit / period.inSeconds * min(1, Double(share) / Double(Limiter.fullRateShare))
+        bucket.set(rate: rate, capacity: max(1, rate * burstSeconds), at: now)
     }
 
     /// The bucket's capacity in seconds of the rate: 5% of the period, and at least 0.25 s to absorb coarse timers.
-    private var burst: Double { max(0.25, period.inSeconds * 0.05) }
+    private var burstSeconds: Double { max(0.25, period.inSeconds * 0.05) }
 
     // MARK: Consuming
 
@@ -119,11 +119,11 @@ struct Limiter: Sendable {
                 until = now + Limits.retryInterval
             }
         case .connections: until = nil
-        case .transactions: until = open < share ? nil : now + Limits.retryInterval
+        case .transactions: until = openCount < share ? nil : now + Limits.retryInterval
         }
         guard until != nil else { return nil }
         refusals += 1
-        need = max(need, amount)
+        largestRefusedAmount = max(largestRefusedAmount, amount)
         return until
     }
 
@@ -132,7 +132,7 @@ struct Limiter: Sendable {
         case .rate: bucket.consume(Double(amount))
         case .day: count.consume(min(amount, max(1, total)))
         case .connections: return
-        case .transactions: open += 1
+        case .transactions: openCount += 1
         }
         usage.add(amount, at: now)
     }
@@ -142,7 +142,7 @@ struct Limiter: Sendable {
         case .rate: bucket.giveBack(Double(amount))
         case .day: count.giveBack(min(amount, max(1, total)))
         case .connections: return
-        case .transactions: open = max(0, open - 1)
+        case .transactions: openCount = max(0, openCount - 1)
         }
         usage.remove(amount)
     }
@@ -152,17 +152,17 @@ struct Limiter: Sendable {
     /// mail has been sent, so the factor of 10 makes current demand outweigh that average.
     func rateDemand(due: Int, at now: Instant) -> Int {
         let secondsWorth = max(2, Int(limit / period.inSeconds))
-        return 10 * min(due + usage.lastSecond(at: now), secondsWorth)
+        return 10 * min(due + usage.lastSecondCount(at: now), secondsWorth)
     }
 
     /// Returns the demand accumulated since the last call, and resets it.
-    mutating func demandSinceLast() -> (due: Int, need: Int) {
+    mutating func takeDemand() -> (due: Int, need: Int) {
         defer {
-            due = 0
+            waitingCount = 0
             refusals = 0
-            need = 0
+            largestRefusedAmount = 0
         }
-        lastDue = max(due, refusals)
-        return (lastDue, need)
+        lastPublishedDemand = max(waitingCount, refusals)
+        return (lastPublishedDemand, largestRefusedAmount)
     }
 }

@@ -9,7 +9,7 @@ package import Primitives
 /// heartbeat. Daily counts are also stored in the cluster records `count/…`, so that they survive restarts.
 ///
 /// The caller passes on cluster events through `nodes`, `absorb` and `recordChanged`. At every heartbeat it reports
-/// waiting mail through `demand`, and then calls `publish` and `recordsToWrite`.
+/// waiting mail through `recordDemand`, and then calls `publish` and `recordsToWrite`.
 package struct Limits: Sendable {
     package enum Reservation: Hashable, Sendable {
         case granted
@@ -28,28 +28,28 @@ package struct Limits: Sendable {
         let name: String
         var members: [Int] = []
         var limiterIndices: [Int] = []
-        var connections = 0
+        var connectionLimiterIndex = 0
         var warmup: (limiter: Int, plan: WarmUp)?
         var usage = Usage()
     }
 
     struct Pair: Sendable {
-        var isMade = false
+        var isInitialized = false
         var limiterIndices: [Int] = []
-        var transactions: Int?
+        var transactionLimiterIndex: Int?
         var usage = Usage()
     }
 
     let me: String
-    let start: UInt64
+    let processStartOrder: UInt64
     var scopes: [Scope] = []
-    var scopeOf: [Int] = []
-    /// `maximumProviders` entries per upstream, indexed by `place`.
+    var scopeIndexByUpstream: [Int] = []
+    /// `maximumProviders` entries per upstream, indexed by `pairIndex`.
     var pairs: [Pair]
     /// Per upstream, whether any limit applies to its transactions. This is a fast path: most upstreams have none.
     var isLimited: [Bool]
     /// Per upstream, the daily limiter that enforces its budget (`LimitsQuotas`).
-    var budgets: [Int?] = []
+    var budgetLimiterIndices: [Int?] = []
     let perProvider: [[String: ProviderLimits]]
     let maximumConnections: [Int]
     let providerNumbers: [String: ProviderID]
@@ -57,27 +57,27 @@ package struct Limits: Sendable {
 
     var limiters: [Limiter] = []
     private(set) var limiterOfKey: [String: Int] = [:]
-    var openAt: [Int]
-    /// Per upstream, the amount of mail that was waiting at the last `publish`. `dueNext` accumulates it for the next `publish`.
-    var dueAt: [Int]
-    var dueNext: [Int]
-    var paces: [PaceKey: Pace] = [:]
+    var openConnectionsByUpstream: [Int]
+    /// Per upstream, the amount of mail that was waiting at the last `publish`. `nextWaitingCountByUpstream` accumulates it for the next `publish`.
+    var waitingCountByUpstream: [Int]
+    var nextWaitingCountByUpstream: [Int]
+    var throttles: [ThrottleKey: RateThrottle] = [:]
 
     // State of the exchange with other nodes (`LimitsExchange.swift`).
-    var alive: [String]
-    var known = 1
+    var liveNodeNames: [String]
+    var knownNodeCount = 1
     /// The smallest group of nodes that can keep delivering when cut off from the rest: a majority of a journal's replicas.
     package internal(set) var quorum = Int.max
     /// How often the nodes exchange gossip.
     package internal(set) var heartbeat = Duration.milliseconds(250)
     var shareMode = ShareMode.alone
     var peers: [String: LimitsPeer] = [:]
-    var followed: Followed?
+    var followedCoordinator: FollowedCoordinator?
     var coordinator: LimitCoordinator?
     var highestTerm: UInt64 = 0
-    var vacantSince: Instant?
-    var awaitingUntil: Instant?
-    var counter: UInt64 = 0
+    var coordinatorVacantSince: Instant?
+    var coordinatorWaitDeadline: Instant?
+    var publishSequence: UInt64 = 0
     /// The next time at which the passing of time alone can change the shares, for example because the grants expire.
     var reviewAt = Instant.distantFuture
     /// The last published value of each gossip record, by key.
@@ -86,7 +86,7 @@ package struct Limits: Sendable {
     // State of the cluster records (`LimitsRecords.swift`).
     var counts: [String: [Int: [String: CountRecord]]] = [:]
     var clock: (offset: Int64, day: Int, hour: Int)?
-    var firstSeen: Instant?
+    var startedAt: Instant?
     var warmupStarts: [String: Int] = [:]
     var warmupsWritten: Set<String> = []
     var dailyEqualShares: [Int: Int] = [:]
@@ -96,22 +96,24 @@ package struct Limits: Sendable {
     ///   - me: This node's name, in the form in which `absorb` receives its peers' names.
     ///   - start: Orders the cluster's processes, approximately, by start time. The oldest becomes the coordinator.
     ///   - providers: Provider numbers by name, including all those in `perProvider`. An unlisted provider is named `#NUMBER`.
-    package init(upstreams: [Upstream], me: String, start: UInt64 = 0, providers: [String: ProviderID] = [:]) {
+    package init(
+        upstreams: [Upstream], me: String, processStartOrder: UInt64 = 0, providers: [String: ProviderID] = [:]
+    ) {
         self.me = me
-        self.start = start
-        alive = [me]
+        self.processStartOrder = processStartOrder
+        liveNodeNames = [me]
         providerNumbers = providers.merging(["other": .other]) { given, _ in given }
         providerNames = Dictionary(providerNumbers.map { ($1, $0) }, uniquingKeysWith: { min($0, $1) })
         perProvider = upstreams.map(\.perProvider)
         maximumConnections = upstreams.map { max(1, $0.maximumConnections) }
         pairs = Array(repeating: Pair(), count: upstreams.count * Limits.maximumProviders)
         isLimited = upstreams.map { _ in false }
-        openAt = upstreams.map { _ in 0 }
-        dueAt = openAt
-        dueNext = openAt
+        openConnectionsByUpstream = upstreams.map { _ in 0 }
+        waitingCountByUpstream = openConnectionsByUpstream
+        nextWaitingCountByUpstream = openConnectionsByUpstream
         for (index, upstream) in upstreams.enumerated() { add(upstream, index) }
         for index in upstreams.indices { markLimited(index) }
-        apply(at: Instant(nanoseconds: 0))
+        applyShares(at: Instant(nanoseconds: 0))
     }
 
     // MARK: Creating limiters
@@ -121,16 +123,16 @@ package struct Limits: Sendable {
         let scope = scopes.firstIndex { $0.name == name } ?? scopes.count
         if scope == scopes.count { scopes.append(Scope(name: name)) }
         scopes[scope].members.append(index)
-        scopeOf.append(scope)
-        scopes[scope].connections = limiter(
+        scopeIndexByUpstream.append(scope)
+        scopes[scope].connectionLimiterIndex = findOrCreateLimiter(
             "\(name) connections", .connections, .messages, period: .zero,
             limit: Double(max(1, upstream.maximumConnections)))
         for rate in upstream.rates {
-            let limiter = limiter(name, rate)
+            let limiter = findOrCreateLimiter(name, rate)
             if !scopes[scope].limiterIndices.contains(limiter) { scopes[scope].limiterIndices.append(limiter) }
         }
         if let plan = upstream.warmup {
-            let limiter = limiter(
+            let limiter = findOrCreateLimiter(
                 "\(name) warmup", .day, plan.from.counted, period: .days(1), limit: plan.from.perSecond * 86_400)
             if !scopes[scope].limiterIndices.contains(limiter) { scopes[scope].limiterIndices.append(limiter) }
             scopes[scope].warmup = (limiter, plan)
@@ -138,24 +140,24 @@ package struct Limits: Sendable {
         addBudget(of: upstream)
     }
 
-    private mutating func limiter(_ owner: String, _ rate: Rate) -> Int {
+    private mutating func findOrCreateLimiter(_ owner: String, _ rate: Rate) -> Int {
         let isDay = rate.period >= .days(1)
         let unit = isDay ? "d" : rate.period >= .hours(1) ? "h" : rate.period >= .minutes(1) ? "m" : "s"
         // `/d` and `/24h` share a key, so the counts survive a change between them, and nodes that differ in this share one limit.
-        let index = limiter(
+        let index = findOrCreateLimiter(
             "\(owner) \(rate.counted == .messages ? "messages" : "recipients")-\(unit)", isDay ? .day : .rate,
             rate.counted, period: rate.period, limit: rate.count)
         if rate.isRolling {
             limiters[index].isRolling = true
-            countElsewhere(index)
+            updateUsageElsewhere(index)
         }
         return index
     }
 
     /// Finds or creates the limiter with this key, and returns its index. An existing limiter gets the lower of the two
     /// limits.
-    mutating func limiter(
-        _ key: String, _ kind: Limiter.Kind, _ counted: Rate.Counted, period: Duration, limit: Double
+    mutating func findOrCreateLimiter(
+        _ key: String, _ kind: Limiter.Kind, _ counted: Rate.CountedUnit, period: Duration, limit: Double
     ) -> Int {
         if let index = limiterOfKey[key] {
             limiters[index].limit = min(limiters[index].limit, limit)
@@ -179,43 +181,44 @@ package struct Limits: Sendable {
     }
 
     /// The pair's index in `pairs`. Creates its limiters on first use.
-    mutating func pair(_ upstream: Int, _ provider: ProviderID, at now: Instant) -> Int {
-        let index = Limits.place(upstream, provider)
-        if !pairs[index].isMade { make(upstream, index, at: now) }
+    mutating func findOrCreatePair(_ upstream: Int, _ provider: ProviderID, at now: Instant) -> Int {
+        let index = Limits.pairIndex(upstream, provider)
+        if !pairs[index].isInitialized { createPairLimiters(upstream, index, at: now) }
         return index
     }
 
-    static func place(_ upstream: Int, _ provider: ProviderID) -> Int {
+    static func pairIndex(_ upstream: Int, _ provider: ProviderID) -> Int {
         upstream * maximumProviders + (Int(provider.number) < maximumProviders ? Int(provider.number) : 0)
     }
 
     mutating func markLimited(_ upstream: Int) {
-        let scope = scopeOf[upstream]
+        let scope = scopeIndexByUpstream[upstream]
         isLimited[upstream] =
-            !scopes[scope].limiterIndices.isEmpty || !perProvider[upstream].isEmpty || budgets[upstream] != nil
-            || paces.keys.contains { $0.scope == scope }
+            !scopes[scope].limiterIndices.isEmpty || !perProvider[upstream].isEmpty
+            || budgetLimiterIndices[upstream] != nil
+            || throttles.keys.contains { $0.scope == scope }
     }
 
-    private mutating func make(_ upstream: Int, _ index: Int, at now: Instant) {
-        pairs[index].isMade = true
-        if let budget = budgets[upstream] { pairs[index].limiterIndices.append(budget) }
+    private mutating func createPairLimiters(_ upstream: Int, _ index: Int, at now: Instant) {
+        pairs[index].isInitialized = true
+        if let budget = budgetLimiterIndices[upstream] { pairs[index].limiterIndices.append(budget) }
         let provider = ProviderID(number: UInt16(index % Limits.maximumProviders))
         let named = name(of: provider)
-        let owner = "\(scopes[scopeOf[upstream]].name)@\(named)"
+        let owner = "\(scopes[scopeIndexByUpstream[upstream]].name)@\(named)"
         if let limits = perProvider[upstream][named] ?? perProvider[upstream]["*"] {
             guard limiters.count + limits.rates.count < Limits.maximumLimiters else {
-                if provider != .other { pairs[index] = pairs[pair(upstream, .other, at: now)] }
+                if provider != .other { pairs[index] = pairs[findOrCreatePair(upstream, .other, at: now)] }
                 return
             }
-            for rate in limits.rates { pairs[index].limiterIndices.append(limiter(owner, rate)) }
+            for rate in limits.rates { pairs[index].limiterIndices.append(findOrCreateLimiter(owner, rate)) }
             if let maximum = limits.maximumConnections {
-                let limiter = limiter(
+                let limiter = findOrCreateLimiter(
                     "\(owner) connections", .transactions, .messages, period: .zero, limit: Double(max(1, maximum)))
                 pairs[index].limiterIndices.append(limiter)
-                pairs[index].transactions = limiter
+                pairs[index].transactionLimiterIndex = limiter
             }
         }
-        if let pace = paces[PaceKey(scope: scopeOf[upstream], provider: provider)] {
+        if let pace = throttles[ThrottleKey(scope: scopeIndexByUpstream[upstream], provider: provider)] {
             pairs[index].limiterIndices.append(pace.limiter)
         }
         for limiter in pairs[index].limiterIndices { applyShare(limiter, at: now) }
@@ -224,11 +227,11 @@ package struct Limits: Sendable {
     // MARK: Reserving
 
     /// Whether any upstream is currently throttled after a rate-limit reply.
-    package var hasPaces: Bool { !paces.isEmpty }
+    package var hasThrottles: Bool { !throttles.isEmpty }
 
     /// Whether mail for this provider is subject to limits that the upstream's other mail is not.
     package func hasOwnLimits(upstream: Int, provider: ProviderID) -> Bool {
-        pairs[Limits.place(upstream, provider)].limiterIndices.contains { $0 != budgets[upstream] }
+        pairs[Limits.pairIndex(upstream, provider)].limiterIndices.contains { $0 != budgetLimiterIndices[upstream] }
     }
 
     /// Reserves capacity for one transaction from every limit that applies, or from none if one of them is exhausted.
@@ -237,16 +240,16 @@ package struct Limits: Sendable {
     package mutating func reserve(
         upstream: Int, provider: ProviderID, recipients: Int, isPaced: Bool = true, at now: Instant
     ) -> Reservation {
-        if now >= reviewAt { review(at: now) }
-        let scope = scopeOf[upstream]
-        let pair = pair(upstream, provider, at: now)
+        if now >= reviewAt { updateShareMode(at: now) }
+        let scope = scopeIndexByUpstream[upstream]
+        let pair = findOrCreatePair(upstream, provider, at: now)
         if isLimited[upstream] {
             var until: Instant?
-            for index in scopes[scope].limiterIndices where isPaced || !limiters[index].isPace {
-                consider(index, recipients, &until, at: now)
+            for index in scopes[scope].limiterIndices where isPaced || !limiters[index].isThrottle {
+                extendWaitForLimiter(index, recipients, &until, at: now)
             }
-            for index in pairs[pair].limiterIndices where isPaced || !limiters[index].isPace {
-                consider(index, recipients, &until, at: now)
+            for index in pairs[pair].limiterIndices where isPaced || !limiters[index].isThrottle {
+                extendWaitForLimiter(index, recipients, &until, at: now)
             }
             if let until { return .wait(until: max(until, now + .milliseconds(1))) }
             for index in scopes[scope].limiterIndices {
@@ -261,16 +264,18 @@ package struct Limits: Sendable {
         return .granted
     }
 
-    private mutating func consider(_ index: Int, _ recipients: Int, _ until: inout Instant?, at now: Instant) {
+    private mutating func extendWaitForLimiter(
+        _ index: Int, _ recipients: Int, _ until: inout Instant?, at now: Instant
+    ) {
         let amount = limiters[index].amount(recipients)
         guard var wait = limiters[index].wait(for: amount, at: now) else { return }
         // Recheck within a minute rather than at midnight, because other nodes may return unused reservations.
-        if limiters[index].kind == .day, isSpent(index), let end = dayEnd {
+        if limiters[index].kind == .day, isDailyLimitExhausted(index), let end = dayEnd {
             wait = max(wait, min(end, now + .minutes(1)))
         }
         // Cap the wait, because the coordinator may soon enlarge this node's share in response to its demand.
         if limiters[index].kind == .rate, limiters[index].share < limiters[index].total {
-            let part = min(1, Double(limiters[index].share) / Double(limiters[index].equalShare(known: known)))
+            let part = min(1, Double(limiters[index].share) / Double(limiters[index].equalShare(known: knownNodeCount)))
             let expected = max(min(wait - now, .days(1)) * part, Limits.retryInterval)
             wait = min(wait, now + min(expected, .minutes(1)))
         }
@@ -279,8 +284,8 @@ package struct Limits: Sendable {
 
     /// Undoes `reserve` for a transaction that never reached MAIL.
     package mutating func giveBack(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
-        let scope = scopeOf[upstream]
-        let pair = pair(upstream, provider, at: now)
+        let scope = scopeIndexByUpstream[upstream]
+        let pair = findOrCreatePair(upstream, provider, at: now)
         for index in scopes[scope].limiterIndices { limiters[index].giveBack(limiters[index].amount(recipients)) }
         for index in pairs[pair].limiterIndices { limiters[index].giveBack(limiters[index].amount(recipients)) }
         scopes[scope].usage.remove(recipients)
@@ -288,10 +293,10 @@ package struct Limits: Sendable {
     }
 
     /// Returns the reservation for recipients that were taken out of a transaction.
-    package mutating func reduce(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
+    package mutating func reduceReservation(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
         guard recipients > 0 else { return }
-        let scope = scopeOf[upstream]
-        let pair = pair(upstream, provider, at: now)
+        let scope = scopeIndexByUpstream[upstream]
+        let pair = findOrCreatePair(upstream, provider, at: now)
         for index in scopes[scope].limiterIndices + pairs[pair].limiterIndices
         where limiters[index].counted != .messages {
             limiters[index].giveBack(recipients)
@@ -302,10 +307,10 @@ package struct Limits: Sendable {
 
     /// Ends a transaction that `reserve` granted, whatever its result, and frees its place in the provider's
     /// `maximumConnections`. Do not call this after `giveBack`.
-    package mutating func finished(upstream: Int, provider: ProviderID, at now: Instant) {
-        let pair = pair(upstream, provider, at: now)
-        guard let index = pairs[pair].transactions else { return }
-        limiters[index].open = max(0, limiters[index].open - 1)
+    package mutating func finishTransaction(upstream: Int, provider: ProviderID, at now: Instant) {
+        let pair = findOrCreatePair(upstream, provider, at: now)
+        guard let index = pairs[pair].transactionLimiterIndex else { return }
+        limiters[index].openCount = max(0, limiters[index].openCount - 1)
     }
 
     // MARK: Connections
@@ -313,38 +318,44 @@ package struct Limits: Sendable {
     /// The number of connections that this node may have open to the upstream. Surplus connections must be closed as
     /// soon as they are idle, because another node is waiting for them.
     package func connections(upstream: Int, at now: Instant) -> Int {
-        let scope = scopes[scopeOf[upstream]]
-        let share = limiters[scope.connections].share
+        let scope = scopes[scopeIndexByUpstream[upstream]]
+        let share = limiters[scope.connectionLimiterIndex].share
         guard scope.members.count > 1 else { return min(share, maximumConnections[upstream]) }
         // The upstreams of an account share its connections. Each upstream with waiting mail gets at least one connection. If there
         // are too few connections for that, the upstreams take turns.
-        let wanting = scope.members.filter { $0 == upstream || dueAt[$0] > 0 || openAt[$0] > 0 }
+        let wanting = scope.members.filter {
+            $0 == upstream || waitingCountByUpstream[$0] > 0 || openConnectionsByUpstream[$0] > 0
+        }
         let others = wanting.filter { $0 != upstream }
         if wanting.count <= share {
-            return min(share - others.reduce(0) { $0 + max(1, openAt[$1]) }, maximumConnections[upstream]).clampedToZero
+            return min(
+                share - others.reduce(0) { $0 + max(1, openConnectionsByUpstream[$1]) }, maximumConnections[upstream]
+            ).clampedToZero
         }
         let turn = Int(max(0, now.nanoseconds) / 1_000_000_000)
         let mine = wanting.firstIndex(of: upstream) ?? 0
         guard (mine + turn) % wanting.count < share else { return 0 }
-        return min(1, share - others.reduce(0) { $0 + openAt[$1] }).clampedToZero
+        return min(1, share - others.reduce(0) { $0 + openConnectionsByUpstream[$1] }).clampedToZero
     }
 
     package mutating func connectionsChanged(upstream: Int, open: Int, at now: Instant) {
-        openAt[upstream] = max(0, open)
-        let scope = scopes[scopeOf[upstream]]
-        limiters[scope.connections].open = scope.members.reduce(0) { $0 + openAt[$1] }
+        openConnectionsByUpstream[upstream] = max(0, open)
+        let scope = scopes[scopeIndexByUpstream[upstream]]
+        limiters[scope.connectionLimiterIndex].openCount = scope.members.reduce(0) {
+            $0 + openConnectionsByUpstream[$1]
+        }
     }
 
     /// Reports mail that is waiting on this node. Call this before `publish`.
-    package mutating func demand(upstream: Int, provider: ProviderID, due: Int) {
+    package mutating func recordDemand(upstream: Int, provider: ProviderID, due: Int) {
         guard due > 0 else { return }
         let due = min(due, 1_000_000_000)
-        dueNext[upstream] += due
-        let scope = scopeOf[upstream]
-        limiters[scopes[scope].connections].due += due
-        for index in scopes[scope].limiterIndices { limiters[index].due += due }
-        let pair = pair(upstream, provider, at: Instant(nanoseconds: 0))
-        for index in pairs[pair].limiterIndices { limiters[index].due += due }
+        nextWaitingCountByUpstream[upstream] += due
+        let scope = scopeIndexByUpstream[upstream]
+        limiters[scopes[scope].connectionLimiterIndex].waitingCount += due
+        for index in scopes[scope].limiterIndices { limiters[index].waitingCount += due }
+        let pair = findOrCreatePair(upstream, provider, at: Instant(nanoseconds: 0))
+        for index in pairs[pair].limiterIndices { limiters[index].waitingCount += due }
     }
 
     package mutating func configure(heartbeat: Duration, quorum: Int) {

@@ -8,14 +8,14 @@ package import Primitives
 extension Limits {
     /// The gossip records `limits/…` that have changed since the last call.
     package mutating func publish(at now: Now) -> [(key: String, value: [UInt8])] {
-        observe(now)
-        review(at: now.instant)
-        dueAt = dueNext
-        dueNext = dueAt.map { _ in 0 }
-        let wants = ownWants(at: now.instant)
-        guard known > 1 else { return [] }
-        elect(at: now.instant)
-        counter += 1
+        updateClock(now)
+        updateShareMode(at: now.instant)
+        waitingCountByUpstream = nextWaitingCountByUpstream
+        nextWaitingCountByUpstream = waitingCountByUpstream.map { _ in 0 }
+        let wants = collectOwnDemand(at: now.instant)
+        guard knownNodeCount > 1 else { return [] }
+        becomeCoordinatorIfVacant(at: now.instant)
+        publishSequence += 1
         var records: [(key: String, value: [UInt8])] = []
         func publish(_ key: String, _ value: [UInt8]) {
             guard published[key] != value else { return }
@@ -32,48 +32,54 @@ extension Limits {
             publish(LimitsGrants.key, none.encoded())
         }
         publish(LimitsDemand.key, demand(wants).encoded())
-        if !paces.isEmpty || published[LimitsPace.key] != nil { publish(LimitsPace.key, pacesToPublish().encoded()) }
+        if !throttles.isEmpty || published[LimitsThrottles.key] != nil {
+            publish(LimitsThrottles.key, throttlesToPublish().encoded())
+        }
         return records
     }
 
     private func demand(_ wants: [UInt64: LimitWant]) -> LimitsDemand {
         var demand = LimitsDemand()
-        demand.start = start
-        demand.counter = counter
+        demand.processStartOrder = processStartOrder
+        demand.publishSequence = publishSequence
         demand.usesEqualShare = shareMode != .awaitingCoordinator
-        if shareMode == .following, let followed {
-            demand.term = followed.grants.term
-            demand.coordinator = followed.name
-            demand.version = followed.grants.version
+        if shareMode == .following, let followedCoordinator {
+            demand.term = followedCoordinator.grants.term
+            demand.coordinator = followedCoordinator.name
+            demand.version = followedCoordinator.grants.version
         }
         demand.wants = wants
         return demand
     }
 
     /// This node's demand, use and share for each limit that it recently needed or has a grant for.
-    private mutating func ownWants(at now: Instant) -> [UInt64: LimitWant] {
+    private mutating func collectOwnDemand(at now: Instant) -> [UInt64: LimitWant] {
         var wants: [UInt64: LimitWant] = [:]
         var spare: [(due: Int, id: UInt64)] = []
         for index in limiters.indices {
-            let (due, need) = limiters[index].demandSinceLast()
-            guard known > 1 else { continue }
+            let (due, need) = limiters[index].takeDemand()
+            guard knownNodeCount > 1 else { continue }
             let limiter = limiters[index]
             let rate = limiter.usage.rate(at: now)
-            if due > 0 || limiter.open > 0 || (limiter.kind == .rate && rate > 0.01) { limiters[index].wantedAt = now }
-            let isRecent = limiter.wantedAt.map { now - $0 < .seconds(10) } ?? false
-            guard isRecent || (shareMode == .following && followed?.shares[limiter.id] != nil) else { continue }
+            if due > 0 || limiter.openCount > 0 || (limiter.kind == .rate && rate > 0.01) {
+                limiters[index].lastDemandAt = now
+            }
+            let isRecent = limiter.lastDemandAt.map { now - $0 < .seconds(10) } ?? false
+            guard isRecent || (shareMode == .following && followedCoordinator?.shares[limiter.id] != nil) else {
+                continue
+            }
             var want = LimitWant(kind: limiter.kind, total: limiter.available)
-            want.due = due
-            want.need = need
+            want.waitingCount = due
+            want.largestRefusedAmount = need
             want.share = limiter.share
             switch limiter.kind {
             case .rate:
                 want.use = Int(min(rate * 1000, 1e12))
-                want.due = limiter.rateDemand(due: due, at: now)
+                want.waitingCount = limiter.rateDemand(due: due, at: now)
             case .day:
                 want.day = max(0, limiter.count.day ?? 0)
                 want.use = limiter.count.used
-            case .connections, .transactions: want.use = limiter.open
+            case .connections, .transactions: want.use = limiter.openCount
             }
             wants[limiter.id] = want
             spare.append((due, limiter.id))
@@ -87,75 +93,77 @@ extension Limits {
     // MARK: The coordinator
 
     /// Makes this node the coordinator if the role is vacant and no older node takes it.
-    private mutating func elect(at now: Instant) {
+    private mutating func becomeCoordinatorIfVacant(at now: Instant) {
         guard hasMajority else {
             coordinator = nil
-            vacantSince = nil
+            coordinatorVacantSince = nil
             return
         }
         guard coordinator == nil else { return }
-        if let followed, alive.contains(followed.name), followed.name != me,
-            now - followed.heardAt < coordinatorSilence
+        if let followedCoordinator, liveNodeNames.contains(followedCoordinator.name), followedCoordinator.name != me,
+            now - followedCoordinator.heardAt < coordinatorTimeout
         {
-            vacantSince = nil
+            coordinatorVacantSince = nil
             return
         }
-        if followed == nil, let firstSeen, now - firstSeen < Limits.firstWait { return }
-        let vacant = vacantSince ?? now
-        vacantSince = vacant
-        let candidates = alive.compactMap { name -> (start: UInt64, name: String)? in
-            if name == me { return (start, me) }
-            guard let peer = peers[name], now - peer.updatedAt < silence else { return nil }
-            return (peer.demand.start, name)
+        if followedCoordinator == nil, let startedAt, now - startedAt < Limits.initialElectionDelay { return }
+        let vacant = coordinatorVacantSince ?? now
+        coordinatorVacantSince = vacant
+        let candidates = liveNodeNames.compactMap { name -> (start: UInt64, name: String)? in
+            if name == me { return (processStartOrder, me) }
+            guard let peer = peers[name], now - peer.updatedAt < peerSilenceTimeout else { return nil }
+            return (peer.demand.processStartOrder, name)
         }.sorted { $0 < $1 }
         // Candidates wait in order of age, so that the next one steps in if the oldest does not.
         let rank = candidates.firstIndex { $0.name == me } ?? 0
-        guard now - vacant >= .milliseconds(750) * (Double(rank) * slowdown) else { return }
+        guard now - vacant >= .milliseconds(750) * (Double(rank) * heartbeatScaleFactor) else { return }
         highestTerm = min(highestTerm + 1, LimitsFormat.highestTerm)
         coordinator = LimitCoordinator(term: highestTerm, me: me, at: now)
-        vacantSince = nil
+        coordinatorVacantSince = nil
     }
 
     private mutating func allocate(_ wants: [UInt64: LimitWant], at now: Instant) -> LimitsGrants {
         guard var coordinator else { return LimitsGrants() }
         var members: [LimitsMember] = []
         var heard = 1
-        for name in alive.prefix(LimitsGrants.maximumNodes) {
+        for name in liveNodeNames.prefix(LimitsGrants.maximumNodes) {
             var member = LimitsMember(name: name)
             if name == me {
-                member.acknowledged = coordinator.version
+                member.acknowledgedVersion = coordinator.version
                 member.usesEqualShare = shareMode != .awaitingCoordinator
                 member.wants = wants
             } else {
-                guard let peer = peers[name], now - peer.updatedAt < release else { continue }
+                guard let peer = peers[name], now - peer.updatedAt < shareReleaseTimeout else { continue }
                 heard += 1
-                member.isSilent = now - peer.updatedAt >= silence
-                member.isNew = peer.isNew
+                member.isSilent = now - peer.updatedAt >= peerSilenceTimeout
+                member.hasRestarted = peer.hasRestarted
                 member.usesEqualShare = peer.demand.usesEqualShare
                 member.wants = peer.demand.wants
                 if peer.demand.coordinator == me, peer.demand.term == coordinator.term {
-                    member.acknowledged = peer.demand.version
+                    member.acknowledgedVersion = peer.demand.version
                 }
-                peers[name]?.isNew = false
+                peers[name]?.hasRestarted = false
             }
             members.append(member)
         }
         let present = Set(members.map(\.name))
         let keys = Dictionary(limiters.map { ($0.id, $0.key) }, uniquingKeysWith: { first, _ in first })
         _ = coordinator.allocate(
-            to: members, known: known, quorum: quorum,
+            to: members, known: knownNodeCount, quorum: quorum,
             elsewhere: { id, day in
                 guard let key = keys[id] else { return 0 }
                 return counts[key]?[day]?.reduce(0) { present.contains($1.key) ? $0 : $0 + $1.value.value } ?? 0
             }, at: now)
         self.coordinator = coordinator
         var grants = coordinator.grants
-        grants.counter = counter
+        grants.publishSequence = publishSequence
         // A coordinator that does not hear from a majority (after a freeze or partition) must not renew its own grants.
-        if heard * 2 > known || followed?.name != me {
-            let heardAt = followed?.name == me && heard * 2 <= known ? followed?.heardAt ?? now : now
-            followed = Followed(name: me, grants: grants, me: me, at: heardAt)
-            review(at: now)
+        if heard * 2 > knownNodeCount || followedCoordinator?.name != me {
+            let heardAt =
+                followedCoordinator?.name == me && heard * 2 <= knownNodeCount
+                ? followedCoordinator?.heardAt ?? now : now
+            followedCoordinator = FollowedCoordinator(name: me, grants: grants, me: me, at: heardAt)
+            updateShareMode(at: now)
         }
         return grants
     }
@@ -163,13 +171,15 @@ extension Limits {
     // MARK: Records from peers
 
     package mutating func absorb(from node: String, key: String, value: [UInt8], at now: Now) {
-        guard node != me, known > 1, peers[node] != nil || peers.count < LimitsGrants.maximumNodes else { return }
-        observe(now)
+        guard node != me, knownNodeCount > 1, peers[node] != nil || peers.count < LimitsGrants.maximumNodes else {
+            return
+        }
+        updateClock(now)
         do throws(MalformedBytes) {
             switch key {
             case LimitsDemand.key: absorb(try LimitsDemand(reading: value), from: node, at: now.instant)
             case LimitsGrants.key: absorb(try LimitsGrants(reading: value), from: node, at: now.instant)
-            case LimitsPace.key: absorb(try LimitsPace(reading: value), from: node, at: now.instant)
+            case LimitsThrottles.key: absorb(try LimitsThrottles(reading: value), from: node, at: now.instant)
             default: break
             }
         } catch {
@@ -181,11 +191,11 @@ extension Limits {
     private mutating func absorb(_ demand: LimitsDemand, from node: String, at now: Instant) {
         var peer = peers[node] ?? LimitsPeer(updatedAt: now)
         let before = peer.demand
-        if before.counter != 0 {
+        if before.publishSequence != 0 {
             guard demand != before else { return }
-            if demand.start != before.start || demand.counter < before.counter {
-                peer.isNew = true
-                peer.paces = [:]
+            if demand.processStartOrder != before.processStartOrder || demand.publishSequence < before.publishSequence {
+                peer.hasRestarted = true
+                peer.throttledRates = [:]
             }
         }
         highestTerm = max(highestTerm, demand.term)
@@ -197,33 +207,35 @@ extension Limits {
     private mutating func absorb(_ grants: LimitsGrants, from node: String, at now: Instant) {
         highestTerm = max(highestTerm, grants.term)
         // Ignore late grants from a dead coordinator.
-        guard alive.contains(node) else { return }
+        guard liveNodeNames.contains(node) else { return }
         guard grants.isCoordinating else {
-            if followed?.name == node { vacantSince = vacantSince ?? now }
+            if followedCoordinator?.name == node { coordinatorVacantSince = coordinatorVacantSince ?? now }
             return
         }
         if let coordinator {
             guard (grants.term, node) > (coordinator.term, me) else { return }
             self.coordinator = nil
         }
-        if let followed {
-            let isSame = followed.name == node && followed.grants.term == grants.term
-            guard isSame || (grants.term, node) > (followed.grants.term, followed.name) else { return }
-            guard !isSame || grants.counter > followed.grants.counter else { return }
-            if isSame, grants.version == followed.grants.version {
-                self.followed?.grants.counter = grants.counter
-                self.followed?.heardAt = now
-                vacantSince = nil
+        if let followedCoordinator {
+            let isSame = followedCoordinator.name == node && followedCoordinator.grants.term == grants.term
+            guard isSame || (grants.term, node) > (followedCoordinator.grants.term, followedCoordinator.name) else {
+                return
+            }
+            guard !isSame || grants.publishSequence > followedCoordinator.grants.publishSequence else { return }
+            if isSame, grants.version == followedCoordinator.grants.version {
+                self.followedCoordinator?.grants.publishSequence = grants.publishSequence
+                self.followedCoordinator?.heardAt = now
+                coordinatorVacantSince = nil
                 if shareMode == .following {
-                    reviewAt = min(dayEnd ?? .distantFuture, now + validity)
+                    reviewAt = min(dayEnd ?? .distantFuture, now + grantValidity)
                 } else {
-                    review(at: now)
+                    updateShareMode(at: now)
                 }
                 return
             }
         }
-        followed = Followed(name: node, grants: grants, me: me, at: now)
-        vacantSince = nil
-        review(at: now)
+        followedCoordinator = FollowedCoordinator(name: node, grants: grants, me: me, at: now)
+        coordinatorVacantSince = nil
+        updateShareMode(at: now)
     }
 }

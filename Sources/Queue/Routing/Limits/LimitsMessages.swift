@@ -8,15 +8,15 @@ struct LimitWant: Hashable, Sendable {
     /// For a daily limit, the day that these numbers refer to.
     var day = 0
     /// The number of waiting recipients or messages.
-    var due = 0
+    var waitingCount = 0
     /// The current use: thousandths per second for a rate, today's count for a daily limit, otherwise the number open.
     var use = 0
     /// The size of the largest transaction that this limit made wait.
-    var need = 0
+    var largestRefusedAmount = 0
     /// The share that the node currently applies.
     var share = 0
 
-    var isActive: Bool { due > 0 || (kind != .day && use > 0) }
+    var isActive: Bool { waitingCount > 0 || (kind != .day && use > 0) }
 }
 
 /// The gossip record `limits/demand`: a node's demand for each limit, and which version of whose grants the node uses.
@@ -24,8 +24,8 @@ struct LimitsDemand: Hashable, Sendable {
     static let key = "limits/demand"
     static let maximumWants = 256
 
-    var start: UInt64 = 0
-    var counter: UInt64 = 0
+    var processStartOrder: UInt64 = 0
+    var publishSequence: UInt64 = 0
     /// Whether the node uses an equal share of limits without a grant. False while it waits for a coordinator.
     var usesEqualShare = false
     var term: UInt64 = 0
@@ -36,17 +36,17 @@ struct LimitsDemand: Hashable, Sendable {
     func encoded() -> [UInt8] {
         var writer = ByteWriter(reserving: 64 + wants.count * 28)
         writer.write(LimitsFormat.version)
-        writer.writeVariable(start)
-        writer.writeVariable(counter)
+        writer.writeVarint(processStartOrder)
+        writer.writeVarint(publishSequence)
         writer.write(UInt8(usesEqualShare ? 1 : 0))
-        writer.writeVariable(term)
+        writer.writeVarint(term)
         writer.writeString(coordinator)
-        writer.writeVariable(version)
+        writer.writeVarint(version)
         for (id, want) in wants.sorted(by: { $0.key < $1.key }).prefix(LimitsDemand.maximumWants) {
             writer.write(id)
             writer.write(want.kind.rawValue)
-            for number in [want.total, want.day, want.due, want.use, want.need, want.share] {
-                writer.writeVariable(UInt64(max(0, number)))
+            for number in [want.total, want.day, want.waitingCount, want.use, want.largestRefusedAmount, want.share] {
+                writer.writeVarint(UInt64(max(0, number)))
             }
         }
         return writer.bytes
@@ -56,22 +56,23 @@ struct LimitsDemand: Hashable, Sendable {
 
     init(reading bytes: [UInt8]) throws(MalformedBytes) {
         var reader = ByteReader(bytes)
-        try LimitsFormat.check(&reader)
-        start = try reader.readVariable()
-        counter = try reader.readVariable()
+        try LimitsFormat.checkVersion(&reader)
+        processStartOrder = try reader.readVarint()
+        publishSequence = try reader.readVarint()
         usesEqualShare = try reader.read(UInt8.self) != 0
-        term = try LimitsFormat.term(&reader)
+        term = try LimitsFormat.readTerm(&reader)
         coordinator = try reader.readText()
-        version = try reader.readVariable()
+        version = try reader.readVarint()
         while !reader.isAtEnd, wants.count < LimitsDemand.maximumWants {
             let id = try reader.read(UInt64.self)
             let kind = Limiter.Kind(rawValue: try reader.read())
             var numbers: [Int] = []
-            for _ in 0..<6 { numbers.append(try LimitsFormat.number(&reader)) }
+            for _ in 0..<6 { numbers.append(try LimitsFormat.readNumber(&reader)) }
             // Skip a kind that a newer version added. Its entry has the same length.
             guard let kind else { continue }
             wants[id] = LimitWant(
-                kind: kind, total: numbers[0], day: numbers[1], due: numbers[2], use: numbers[3], need: numbers[4],
+                kind: kind, total: numbers[0], day: numbers[1], waitingCount: numbers[2], use: numbers[3],
+                largestRefusedAmount: numbers[4],
                 share: numbers[5])
         }
     }
@@ -93,7 +94,7 @@ struct LimitsGrants: Hashable, Sendable {
 
     var isCoordinating = true
     var term: UInt64 = 0
-    var counter: UInt64 = 0
+    var publishSequence: UInt64 = 0
     var version: UInt64 = 0
     var nodes: [String] = []
     var entries: [UInt64: Entry] = [:]
@@ -102,15 +103,15 @@ struct LimitsGrants: Hashable, Sendable {
         var writer = ByteWriter(reserving: 64 + entries.count * (12 + nodes.count * 4))
         writer.write(LimitsFormat.version)
         writer.write(UInt8(isCoordinating ? 1 : 0))
-        writer.writeVariable(term)
-        writer.writeVariable(counter)
-        writer.writeVariable(version)
-        writer.writeVariable(UInt64(nodes.count))
+        writer.writeVarint(term)
+        writer.writeVarint(publishSequence)
+        writer.writeVarint(version)
+        writer.writeVarint(UInt64(nodes.count))
         for node in nodes { writer.writeString(node) }
         for (id, entry) in entries.sorted(by: { $0.key < $1.key }) {
             writer.write(id)
-            writer.writeVariable(UInt64(max(0, entry.day)))
-            for share in entry.shares { writer.writeVariable(UInt64(max(0, share))) }
+            writer.writeVarint(UInt64(max(0, entry.day)))
+            for share in entry.shares { writer.writeVarint(UInt64(max(0, share))) }
         }
         return writer.bytes
     }
@@ -119,25 +120,25 @@ struct LimitsGrants: Hashable, Sendable {
 
     init(reading bytes: [UInt8]) throws(MalformedBytes) {
         var reader = ByteReader(bytes)
-        try LimitsFormat.check(&reader)
+        try LimitsFormat.checkVersion(&reader)
         isCoordinating = try reader.read(UInt8.self) != 0
-        term = try LimitsFormat.term(&reader)
-        counter = try reader.readVariable()
-        version = try reader.readVariable()
-        let count = try reader.readVariable()
+        term = try LimitsFormat.readTerm(&reader)
+        publishSequence = try reader.readVarint()
+        version = try reader.readVarint()
+        let count = try reader.readVarint()
         guard count <= UInt64(LimitsGrants.maximumNodes) else { throw MalformedBytes("too many nodes") }
         for _ in 0..<count { nodes.append(try reader.readText()) }
         while !reader.isAtEnd, entries.count < LimitsGrants.maximumLimits {
             let id = try reader.read(UInt64.self)
-            var entry = Entry(day: try LimitsFormat.number(&reader), shares: [])
-            for _ in 0..<count { entry.shares.append(try LimitsFormat.number(&reader)) }
+            var entry = Entry(day: try LimitsFormat.readNumber(&reader), shares: [])
+            for _ in 0..<count { entry.shares.append(try LimitsFormat.readNumber(&reader)) }
             entries[id] = entry
         }
     }
 }
 
 /// The gossip record `limits/pace`: the upstreams that are throttled after rate-limit replies, and their allowed rates.
-struct LimitsPace: Hashable, Sendable {
+struct LimitsThrottles: Hashable, Sendable {
     static let key = "limits/pace"
     static let maximumEntries = 128
 
@@ -147,9 +148,9 @@ struct LimitsPace: Hashable, Sendable {
         /// Nil if the throttling applies to all providers.
         var provider: String?
         /// The allowed cluster-wide rate, in thousandths of a recipient per second.
-        var ceiling: Int
+        var allowedRate: Int
         /// The rate at which the upstream started to refuse mail, in the same unit.
-        var peak: Int
+        var rateAtRefusal: Int
     }
 
     var entries: [Entry] = []
@@ -157,12 +158,12 @@ struct LimitsPace: Hashable, Sendable {
     func encoded() -> [UInt8] {
         var writer = ByteWriter()
         writer.write(LimitsFormat.version)
-        for entry in entries.prefix(LimitsPace.maximumEntries) {
+        for entry in entries.prefix(LimitsThrottles.maximumEntries) {
             writer.writeString(entry.scope)
             writer.write(UInt8(entry.provider == nil ? 0 : 1))
             if let provider = entry.provider { writer.writeString(provider) }
-            writer.writeVariable(UInt64(max(0, entry.ceiling)))
-            writer.writeVariable(UInt64(max(0, entry.peak)))
+            writer.writeVarint(UInt64(max(0, entry.allowedRate)))
+            writer.writeVarint(UInt64(max(0, entry.rateAtRefusal)))
         }
         return writer.bytes
     }
@@ -171,14 +172,14 @@ struct LimitsPace: Hashable, Sendable {
 
     init(reading bytes: [UInt8]) throws(MalformedBytes) {
         var reader = ByteReader(bytes)
-        try LimitsFormat.check(&reader)
-        while !reader.isAtEnd, entries.count < LimitsPace.maximumEntries {
+        try LimitsFormat.checkVersion(&reader)
+        while !reader.isAtEnd, entries.count < LimitsThrottles.maximumEntries {
             let scope = try reader.readText()
             let provider = try reader.read(UInt8.self) == 0 ? nil : try reader.readText()
             entries.append(
                 Entry(
-                    scope: scope, provider: provider, ceiling: try LimitsFormat.number(&reader),
-                    peak: try LimitsFormat.number(&reader)))
+                    scope: scope, provider: provider, allowedRate: try LimitsFormat.readNumber(&reader),
+                    rateAtRefusal: try LimitsFormat.readNumber(&reader)))
         }
     }
 }
@@ -191,17 +192,17 @@ enum LimitsFormat {
     /// The cap on decoded numbers, which keeps their sums far from overflow.
     static let highestNumber = 1_000_000_000_000
 
-    static func check(_ reader: inout ByteReader) throws(MalformedBytes) {
+    static func checkVersion(_ reader: inout ByteReader) throws(MalformedBytes) {
         guard try reader.read(UInt8.self) == version else { throw MalformedBytes("unsupported version") }
     }
 
-    static func term(_ reader: inout ByteReader) throws(MalformedBytes) -> UInt64 {
-        let term = try reader.readVariable()
+    static func readTerm(_ reader: inout ByteReader) throws(MalformedBytes) -> UInt64 {
+        let term = try reader.readVarint()
         guard term <= highestTerm else { throw MalformedBytes("term out of range") }
         return term
     }
 
-    static func number(_ reader: inout ByteReader) throws(MalformedBytes) -> Int {
-        Int(min(try reader.readVariable(), UInt64(highestNumber)))
+    static func readNumber(_ reader: inout ByteReader) throws(MalformedBytes) -> Int {
+        Int(min(try reader.readVarint(), UInt64(highestNumber)))
     }
 }

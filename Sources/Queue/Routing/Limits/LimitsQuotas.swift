@@ -3,19 +3,20 @@ package import Primitives
 /// Daily quotas: daily rates, warm-up plans and budgets.
 ///
 /// A budget is converted to a daily limit on the messages or recipients that it pays for, so that it is divided among the nodes
-/// in advance and survives a crash like any other quota. `Cost` records what was actually spent.
+/// in advance and survives a crash like any other quota. `CostTracker` records what was actually spent.
 extension Limits {
     mutating func addBudget(of upstream: Upstream) {
         guard let price = upstream.price, price.each > 0,
             let budget = [upstream.budgetPerDay, upstream.budgetPerMonth].compactMap(\.self).min()
-        else { return budgets.append(nil) }
+        else { return budgetLimiterIndices.append(nil) }
         let key = "\(upstream.name) budget"
-        budgets.append(limiter(key, .day, price.counted, period: .days(1), limit: price.count(for: budget)))
+        budgetLimiterIndices.append(
+            findOrCreateLimiter(key, .day, price.counted, period: .days(1), limit: price.count(for: budget)))
     }
 
     /// Returns the rejected part of a transaction to the budget, because only accepted mail costs money.
     package mutating func refundBudget(upstream: Int, recipients: Int, accepted: @autoclosure () -> Int) {
-        guard let index = budgets[upstream] else { return }
+        guard let index = budgetLimiterIndices[upstream] else { return }
         let accepted = accepted()
         let paid = accepted > 0 ? limiters[index].amount(accepted) : 0
         limiters[index].giveBack(limiters[index].amount(recipients) - paid)
@@ -23,8 +24,9 @@ extension Limits {
 
     /// Whether a rolling 24-hour limit is used up. Unlike a daily limit, it does not reset at midnight.
     package func isRollingQuotaSpent(upstream: Int, provider: ProviderID) -> Bool {
-        (scopes[scopeOf[upstream]].limiterIndices + pairs[Limits.place(upstream, provider)].limiterIndices)
-            .contains { limiters[$0].isRolling && isSpent($0) }
+        (scopes[scopeIndexByUpstream[upstream]].limiterIndices
+            + pairs[Limits.pairIndex(upstream, provider)].limiterIndices)
+            .contains { limiters[$0].isRolling && isDailyLimitExhausted($0) }
     }
 
     /// - Parameter reserve: The share of each quota that the transaction must leave unused.
@@ -35,25 +37,26 @@ extension Limits {
             let usable = total - Int(Double(total) * reserve)
             let needed = used + min(limiters[index].amount(recipients), max(1, usable))
             guard usable < total else {
-                return limiters[index].count.day != nil && needed + limiters[index].elsewhere > total
+                return limiters[index].count.day != nil && needed + limiters[index].usageElsewhere > total
                     && needed > limiters[index].share
             }
             // `elsewhere` includes the other nodes' known reservations. Also allow for reservations still in transit (`mayConflictWithPeer`).
             let unseen =
-                limiters[index].count.mayConflictWithPeer ? (alive.count - 1) * limiters[index].largestReservation : 0
-            return needed + limiters[index].elsewhere + unseen > usable
+                limiters[index].count.mayConflictWithPeer
+                ? (liveNodeNames.count - 1) * limiters[index].largestReservation : 0
+            return needed + limiters[index].usageElsewhere + unseen > usable
         }
-        return scopes[scopeOf[upstream]].limiterIndices.contains(where: isExhausted)
-            || budgets[upstream].map(isExhausted) == true
-            || pairs[Limits.place(upstream, provider)].limiterIndices.contains(where: isExhausted)
+        return scopes[scopeIndexByUpstream[upstream]].limiterIndices.contains(where: isExhausted)
+            || budgetLimiterIndices[upstream].map(isExhausted) == true
+            || pairs[Limits.pairIndex(upstream, provider)].limiterIndices.contains(where: isExhausted)
     }
 }
 
 extension Router {
     /// Sets each budget's limit for today, which depends on what earlier days of the month have cost.
     package mutating func planBudgets(at now: Now) {
-        for upstream in limits.budgets.indices {
-            guard let index = limits.budgets[upstream], let price = upstreams[upstream].price,
+        for upstream in limits.budgetLimiterIndices.indices {
+            guard let index = limits.budgetLimiterIndices[upstream], let price = upstreams[upstream].price,
                 let allowance = cost.allowance(upstream: upstream, at: now)
             else { continue }
             limits.limiters[index].limit = price.count(for: allowance)
@@ -67,7 +70,7 @@ extension Router {
         guard limits.isLimited[upstream] else { return false }
         let reserve = priority < 0 ? upstreams[upstream].quotaReserve : 0
         return limits.isQuotaExhausted(upstream: upstream, provider: provider, recipients: recipients, reserve: reserve)
-            || cost.overBudget(upstream: upstream) != nil
+            || cost.exhaustedBudget(upstream: upstream) != nil
     }
 }
 

@@ -7,34 +7,38 @@ extension Limits {
     mutating func reconfigure(upstreams: [Upstream], providers: [String: ProviderID], at now: Instant) {
         let before = self
         self = Limits(
-            upstreams: upstreams, me: before.me, start: before.start,
+            upstreams: upstreams, me: before.me, processStartOrder: before.processStartOrder,
             providers: providers.merging(before.providerNumbers) { new, _ in new })
         carryOverExchange(of: before)
         carryOverRecords(of: before)
-        for upstream in before.openAt.indices {
-            openAt[upstream] = before.openAt[upstream]
-            dueAt[upstream] = before.dueAt[upstream]
-            dueNext[upstream] = before.dueNext[upstream]
+        for upstream in before.openConnectionsByUpstream.indices {
+            openConnectionsByUpstream[upstream] = before.openConnectionsByUpstream[upstream]
+            waitingCountByUpstream[upstream] = before.waitingCountByUpstream[upstream]
+            nextWaitingCountByUpstream[upstream] = before.nextWaitingCountByUpstream[upstream]
         }
         for scope in scopes.indices {
             guard let same = before.scopes.first(where: { $0.name == scopes[scope].name }) else { continue }
             scopes[scope].usage = same.usage
         }
         // Recreate the pairs that were in use, because they may have transactions in flight.
-        for place in before.pairs.indices where before.pairs[place].isMade {
+        for place in before.pairs.indices where before.pairs[place].isInitialized {
             let provider = ProviderID(number: UInt16(place % Limits.maximumProviders))
-            let pair = pair(place / Limits.maximumProviders, provider, at: now)
+            let pair = findOrCreatePair(place / Limits.maximumProviders, provider, at: now)
             pairs[pair].usage = before.pairs[place].usage
         }
-        carryOverPaces(of: before, at: now)
+        carryOverThrottles(of: before, at: now)
         for index in limiters.indices {
-            if let same = before.limiterOfKey[limiters[index].key] { limiters[index].resume(before.limiters[same]) }
+            if let same = before.limiterOfKey[limiters[index].key] {
+                limiters[index].inheritState(before.limiters[same])
+            }
             if limiters[index].kind == .day, limiters[index].count.day == nil, let clock {
                 beginCount(of: index, day: clock.day)
             }
         }
         for scope in scopes {
-            limiters[scope.connections].open = scope.members.reduce(0) { $0 + openAt[$1] }
+            limiters[scope.connectionLimiterIndex].openCount = scope.members.reduce(0) {
+                $0 + openConnectionsByUpstream[$1]
+            }
         }
         planWarmups(at: now)
         // Keep the cached equal shares. Dividing the remaining quota again would give this node more than its equal share.
@@ -44,30 +48,36 @@ extension Limits {
             else { continue }
             dailyEqualShares[index] = equalShare
         }
-        for index in limiters.indices where limiters[index].kind == .day { countElsewhere(index) }
-        review(at: now)
+        for index in limiters.indices where limiters[index].kind == .day { updateUsageElsewhere(index) }
+        updateShareMode(at: now)
     }
 
     private mutating func carryOverExchange(of before: Limits) {
-        (alive, known, shareMode, peers) = (before.alive, before.known, before.shareMode, before.peers)
-        (followed, coordinator, highestTerm) = (before.followed, before.coordinator, before.highestTerm)
-        (vacantSince, awaitingUntil) = (before.vacantSince, before.awaitingUntil)
-        (counter, published, quorum) = (before.counter, before.published, before.quorum)
+        (liveNodeNames, knownNodeCount, shareMode, peers) = (
+            before.liveNodeNames, before.knownNodeCount, before.shareMode, before.peers
+        )
+        (followedCoordinator, coordinator, highestTerm) = (
+            before.followedCoordinator, before.coordinator, before.highestTerm
+        )
+        (coordinatorVacantSince, coordinatorWaitDeadline) = (
+            before.coordinatorVacantSince, before.coordinatorWaitDeadline
+        )
+        (publishSequence, published, quorum) = (before.publishSequence, before.published, before.quorum)
     }
 
     private mutating func carryOverRecords(of before: Limits) {
-        (counts, clock, firstSeen) = (before.counts, before.clock, before.firstSeen)
+        (counts, clock, startedAt) = (before.counts, before.clock, before.startedAt)
         (warmupStarts, warmupsWritten) = (before.warmupStarts, before.warmupsWritten)
     }
 
-    private mutating func carryOverPaces(of before: Limits, at now: Instant) {
-        for (key, pace) in before.paces {
+    private mutating func carryOverThrottles(of before: Limits, at now: Instant) {
+        for (key, pace) in before.throttles {
             let name = before.scopes[key.scope].name
             guard let scope = scopes.firstIndex(where: { $0.name == name }) else { continue }
-            let same = PaceKey(scope: scope, provider: key.provider)
-            begin(same, ceiling: pace.ceiling, peak: pace.peak, at: now)
-            paces[same]?.loweredAt = pace.loweredAt
-            paces[same]?.raisedAt = pace.raisedAt
+            let same = ThrottleKey(scope: scope, provider: key.provider)
+            beginThrottle(same, ceiling: pace.allowedRate, peak: pace.rateAtRefusal, at: now)
+            throttles[same]?.loweredAt = pace.loweredAt
+            throttles[same]?.raisedAt = pace.raisedAt
         }
     }
 }

@@ -14,8 +14,8 @@ extension Limits {
 
     /// The cluster records `count/…` and `warmup/…` that are due. Pass each to `recordChanged` once it is stored.
     package mutating func recordsToWrite(at now: Now) -> [(key: String, value: [UInt8], expiry: WallTime)] {
-        observe(now)
-        if firstSeen == nil { firstSeen = now.instant }
+        updateClock(now)
+        if startedAt == nil { startedAt = now.instant }
         var records: [(key: String, value: [UInt8], expiry: WallTime)] = []
         for index in limiters.indices where limiters[index].kind == .day {
             guard let day = limiters[index].count.day, let clock else { continue }
@@ -26,16 +26,16 @@ extension Limits {
             }
             if let final = limiters[index].finalCount.take() { write(final.record, day: final.day) }
             let rate = limiter.usage.rate(at: now.instant)
-            let part = max(1, limiter.total / 200 / max(1, known))
-            let waiting = max(limiter.lastDue, limiter.need)
+            let part = max(1, limiter.total / 200 / max(1, knownNodeCount))
+            let waiting = max(limiter.lastPublishedDemand, limiter.largestRefusedAmount)
             let soon = max(Int(min(rate * 10, 1e9)), waiting)
             // Reserve little in advance, so that a crash wastes at most a twentieth of the limit, or one large transaction.
-            let ahead = max(part, min(soon, limiter.largestReservation), limiter.need)
-            let value = limiters[index].count.toWrite(
-                ahead: ahead, allotment: max(limiter.share, limiter.count.used), need: limiter.need,
+            let ahead = max(part, min(soon, limiter.largestReservation), limiter.largestRefusedAmount)
+            let value = limiters[index].count.takeReservationToWrite(
+                ahead: ahead, allotment: max(limiter.share, limiter.count.used), need: limiter.largestRefusedAmount,
                 isIdle: waiting == 0, at: now.instant)
             guard let value, value > 0 else { continue }
-            write(CountRecord(value: value, hours: limiter.count.hours), day: day)
+            write(CountRecord(value: value, cumulativeHourlyCounts: limiter.count.cumulativeHourlyCounts), day: day)
         }
         records += warmupsToWrite(at: now)
         return records
@@ -44,13 +44,13 @@ extension Limits {
     /// Applies a cluster record that any node changed, or that was loaded at startup. `value` is nil for a removed
     /// record.
     package mutating func recordChanged(key: String, value: [UInt8]?, at now: Now) {
-        observe(now)
+        updateClock(now)
         let parts = key.split(bytes: "/", omittingEmptySubsequences: false)
         let record = value.flatMap { try? CountRecord(reading: $0) }
         guard value == nil || record != nil else { return }
         if parts.count >= 4, parts[0] == "count", let day = Int(parts[parts.count - 2]) {
             let limit = parts[1..<parts.count - 2].joined(separator: "/")
-            count(of: limit, day, String(parts[parts.count - 1]), record, at: now.instant)
+            applyCountRecord(of: limit, day, String(parts[parts.count - 1]), record, at: now.instant)
         } else if parts.count >= 2, parts[0] == "warmup" {
             let scope = parts[1...].joined(separator: "/")
             guard let known = scopes.first(where: { $0.name == scope && $0.warmup != nil }) else { return }
@@ -59,7 +59,9 @@ extension Limits {
         }
     }
 
-    private mutating func count(of limit: String, _ day: Int, _ node: String, _ value: CountRecord?, at now: Instant) {
+    private mutating func applyCountRecord(
+        of limit: String, _ day: Int, _ node: String, _ value: CountRecord?, at now: Instant
+    ) {
         guard let today = clock?.day, abs(day.clampedToDays - today) <= 2 else { return }
         guard counts[limit] != nil || counts.count < Limits.maximumCounters else { return }
         let isNewWriter = counts[limit]?[day]?[node] == nil
@@ -67,9 +69,9 @@ extension Limits {
         if value == nil, isNewWriter { return }
         counts[limit, default: [:]][day, default: [:]][node] = value
         guard let index = limiterOfKey[limit], limiters[index].kind == .day else { return }
-        countElsewhere(index)
+        updateUsageElsewhere(index)
         if node == me, let value, limiters[index].count.day == day {
-            limiters[index].count.recorded(value)
+            limiters[index].count.applyOwnRecord(value)
             // The record is from this node's previous process, so recompute the equal share with that use included.
             if limiters[index].count.writtenAt == nil { dailyEqualShares[index] = nil }
         }
@@ -77,17 +79,17 @@ extension Limits {
     }
 
     /// Updates the limiter's `carried` and `elsewhere` from the records.
-    mutating func countElsewhere(_ index: Int) {
+    mutating func updateUsageElsewhere(_ index: Int) {
         guard let clock else { return }
         let days = counts[limiters[index].key] ?? [:]
         let yesterday = limiters[index].isRolling ? days[clock.day - 1] ?? [:] : [:]
         let before = limiters[index].available
-        limiters[index].carried = yesterday.values.reduce(0) { $0 + $1.use(fromHour: clock.hour) }
-        limiters[index].elsewhere = days[clock.day, default: [:]].reduce(limiters[index].carried) {
+        limiters[index].usageFromYesterday = yesterday.values.reduce(0) { $0 + $1.use(fromHour: clock.hour) }
+        limiters[index].usageElsewhere = days[clock.day, default: [:]].reduce(limiters[index].usageFromYesterday) {
             $1.key == me ? $0 : $0 + $1.value.value
         }
         // Give this node only its equal part of the change in `available`, because unreachable nodes may be using their parts.
-        let change = limiters[index].available / known - before / known
+        let change = limiters[index].available / knownNodeCount - before / knownNodeCount
         dailyEqualShares[index] = dailyEqualShares[index].map { max(0, $0 + change) }
     }
 
@@ -101,7 +103,7 @@ extension Limits {
     }
 
     /// Tracks the wall clock, and starts a new day's counts when the UTC date changes.
-    mutating func observe(_ now: Now) {
+    mutating func updateClock(_ now: Now) {
         let offset = now.wall.milliseconds.subtractingReportingOverflow(now.instant.nanoseconds / 1_000_000)
             .partialValue
         let day = UTCDay.number(of: now.wall)
@@ -117,14 +119,14 @@ extension Limits {
         if isTurned {
             beginDay(at: now.instant)
         } else if self.clock?.hour != clock.hour {
-            for index in limiters.indices where limiters[index].isRolling { countElsewhere(index) }
-            apply(at: now.instant)
+            for index in limiters.indices where limiters[index].isRolling { updateUsageElsewhere(index) }
+            applyShares(at: now.instant)
         }
     }
 
     mutating func rollOverDay(at now: Instant) {
         guard let clock, let dayEnd, now >= dayEnd else { return }
-        observe(
+        updateClock(
             Now(
                 instant: now,
                 wall: WallTime(milliseconds: now.nanoseconds / 1_000_000) + .milliseconds(clock.offset)))
@@ -137,7 +139,7 @@ extension Limits {
         counts = counts.filter { !$0.value.isEmpty }
         for index in limiters.indices where limiters[index].kind == .day { beginCount(of: index, day: today) }
         planWarmups(at: now)
-        review(at: now)
+        updateShareMode(at: now)
     }
 
     /// Starts a limiter's count for the day from the values in the cluster records.
@@ -146,23 +148,25 @@ extension Limits {
         let count = limiters[index].count
         if limiters[index].isRolling, count.day == day - 1, count.used > 0 || count.writtenAt != nil {
             // Replace yesterday's reservation by the exact count, or the unused reservation would count against today's limit.
-            limiters[index].finalCount = (day - 1, CountRecord(value: count.used, hours: count.hours))
+            limiters[index].finalCount = (
+                day - 1, CountRecord(value: count.used, cumulativeHourlyCounts: count.cumulativeHourlyCounts)
+            )
         }
         limiters[index].count.begin(day: day)
-        countElsewhere(index)
-        if let value = counts[key]?[day]?[me] { limiters[index].count.recorded(value) }
+        updateUsageElsewhere(index)
+        if let value = counts[key]?[day]?[me] { limiters[index].count.applyOwnRecord(value) }
     }
 
     // MARK: Warm-up
 
     private mutating func warmupsToWrite(at now: Now) -> [(key: String, value: [UInt8], expiry: WallTime)] {
         // Wait 10 s after the start, so that an existing record from another node arrives before this node writes one.
-        guard let clock, let firstSeen, now.instant - firstSeen >= .seconds(10) else { return [] }
+        guard let clock, let startedAt, now.instant - startedAt >= .seconds(10) else { return [] }
         var records: [(key: String, value: [UInt8], expiry: WallTime)] = []
         for scope in scopes where scope.warmup.map({ $0.plan.since == nil }) ?? false {
             guard warmupStarts[scope.name] == nil, warmupsWritten.insert(scope.name).inserted else { continue }
             var writer = ByteWriter()
-            writer.writeVariable(UInt64(max(0, clock.day)))
+            writer.writeVarint(UInt64(max(0, clock.day)))
             records.append(("warmup/\(scope.name)", writer.bytes, now.wall + .days(36_500)))
         }
         return records

@@ -7,35 +7,35 @@ extension Limits {
     /// - Parameter isPaced: See `reserve`.
     package func headroom(upstream: Int, provider: ProviderID, isPaced: Bool = true, at now: Instant) -> Double {
         guard isLimited[upstream] else { return 1 }
-        let scope = scopeOf[upstream]
-        let pair = Limits.place(upstream, provider)
+        let scope = scopeIndexByUpstream[upstream]
+        let pair = Limits.pairIndex(upstream, provider)
         var headroom = 1.0
-        for index in scopes[scope].limiterIndices where isPaced || !limiters[index].isPace {
-            headroom = min(headroom, limiters[index].left(at: now))
+        for index in scopes[scope].limiterIndices where isPaced || !limiters[index].isThrottle {
+            headroom = min(headroom, limiters[index].remainingFraction(at: now))
         }
-        for index in pairs[pair].limiterIndices where isPaced || !limiters[index].isPace {
-            headroom = min(headroom, limiters[index].left(at: now))
+        for index in pairs[pair].limiterIndices where isPaced || !limiters[index].isThrottle {
+            headroom = min(headroom, limiters[index].remainingFraction(at: now))
         }
         return headroom
     }
 
     /// The use of each of the upstream's limits, including its active per-provider limits, for `status`.
-    package func used(upstream: Int, at now: Instant) -> [LimitUse] {
+    package func limitUses(upstream: Int, at now: Instant) -> [LimitUse] {
         limiterIndices(of: upstream).map { use(of: $0, at: now) }
     }
 
     /// The limits, other than on connections, that `status` may advise raising. This excludes the pace, which Baton sets when
     /// a provider throttles it, and the warm-up limit, which protects the sender's reputation.
-    package func adjustable(upstream: Int, at now: Instant) -> [LimitUse] {
-        let warmup = scopes[scopeOf[upstream]].warmup?.limiter
+    package func adjustableLimits(upstream: Int, at now: Instant) -> [LimitUse] {
+        let warmup = scopes[scopeIndexByUpstream[upstream]].warmup?.limiter
         return limiterIndices(of: upstream)
-            .filter { limiters[$0].kind != .connections && !limiters[$0].isPace && $0 != warmup }
+            .filter { limiters[$0].kind != .connections && !limiters[$0].isThrottle && $0 != warmup }
             .map { use(of: $0, at: now) }
     }
 
     private func limiterIndices(of upstream: Int) -> [Int] {
-        let scope = scopes[scopeOf[upstream]]
-        var indices = [scope.connections] + scope.limiterIndices
+        let scope = scopes[scopeIndexByUpstream[upstream]]
+        var indices = [scope.connectionLimiterIndex] + scope.limiterIndices
         for pair in pairs[upstream * Limits.maximumProviders..<(upstream + 1) * Limits.maximumProviders] {
             for index in pair.limiterIndices where !indices.contains(index) { indices.append(index) }
         }
@@ -45,16 +45,16 @@ extension Limits {
     private func use(of index: Int, at now: Instant) -> LimitUse {
         let limiter = limiters[index]
         return LimitUse(
-            name: limiter.title, limit: limiter.limit, used: clusterUse(of: index, at: now) * limiter.seconds)
+            name: limiter.title, limit: limiter.limit, used: clusterUse(of: index, at: now) * limiter.secondsPerPeriod)
     }
 
     /// The cluster's use as last reported: per second for a rate, today's count for a daily limit, otherwise the number
     /// open.
     func clusterUse(of index: Int, at now: Instant) -> Double {
         let limiter = limiters[index]
-        if limiter.kind == .day { return Double(limiter.count.used + limiter.elsewhere) }
-        var use = limiter.kind == .rate ? limiter.usage.rate(at: now) : Double(limiter.open)
-        for name in alive where name != me {
+        if limiter.kind == .day { return Double(limiter.count.used + limiter.usageElsewhere) }
+        var use = limiter.kind == .rate ? limiter.usage.rate(at: now) : Double(limiter.openCount)
+        for name in liveNodeNames where name != me {
             guard let want = peers[name]?.demand.wants[limiter.id] else { continue }
             use += limiter.kind == .rate ? Double(want.use) / 1000 : Double(want.use)
         }
@@ -64,23 +64,23 @@ extension Limits {
 
 extension Limiter {
     /// The lowest headroom that is reported while anything can still be sent.
-    private static let least = 0.02
+    private static let minimumHeadroom = 0.02
 
-    fileprivate func left(at now: Instant) -> Double {
+    fileprivate func remainingFraction(at now: Instant) -> Double {
         switch kind {
         case .rate:
-            guard bucket.isNear(within: 1, at: now) else { return 0 }
-            return min(1, max(Limiter.least, 1 - usage.rate(at: now) / bucket.rate))
+            guard bucket.hasToken(within: 1, at: now) else { return 0 }
+            return min(1, max(Limiter.minimumHeadroom, 1 - usage.rate(at: now) / bucket.rate))
         case .day:
             guard count.used < share else { return 0 }
-            return min(1, max(Limiter.least, 1 - Double(count.used + elsewhere) / max(1, limit)))
-        case .transactions: return open < share ? 1 : 0
+            return min(1, max(Limiter.minimumHeadroom, 1 - Double(count.used + usageElsewhere) / max(1, limit)))
+        case .transactions: return openCount < share ? 1 : 0
         case .connections: return 1
         }
     }
 
     /// The factor that converts a rate per second to a rate per period.
-    fileprivate var seconds: Double { kind == .rate ? period.inSeconds : 1 }
+    fileprivate var secondsPerPeriod: Double { kind == .rate ? period.inSeconds : 1 }
 
     /// The name that `status` shows, such as `recipients/s`, `connections@google` or `warm-up`.
     fileprivate var title: String {

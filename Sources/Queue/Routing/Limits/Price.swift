@@ -7,9 +7,9 @@ package import Primitives
 package struct Price: Hashable, Sendable {
     /// The price of one recipient or message; 0 or more.
     package var each: Double
-    package var counted: Rate.Counted
+    package var counted: Rate.CountedUnit
 
-    package init(each: Double, counted: Rate.Counted = .recipients) {
+    package init(each: Double, counted: Rate.CountedUnit = .recipients) {
         self.each = each
         self.counted = counted
     }

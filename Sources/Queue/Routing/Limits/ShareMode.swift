@@ -12,7 +12,7 @@ enum ShareMode: Hashable, Sendable {
     case following
 }
 
-struct Followed: Sendable {
+struct FollowedCoordinator: Sendable {
     var name: String
     var grants: LimitsGrants
     /// When the coordinator's record last advanced.
@@ -36,91 +36,97 @@ struct LimitsPeer: Sendable {
     /// When the peer's demand record last changed.
     var updatedAt: Instant
     /// True if the peer has restarted since the coordinator's last round.
-    var isNew = false
+    var hasRestarted = false
     /// The throttled rates that the peer last published, by `scope@provider`.
-    var paces: [String: Int] = [:]
+    var throttledRates: [String: Int] = [:]
 }
 
 extension Limits {
     /// The waits for gossip below assume the default heartbeat. With a slower one, they would take every peer for silent.
-    var slowdown: Double { max(1, heartbeat.inSeconds / 0.25) }
+    var heartbeatScaleFactor: Double { max(1, heartbeat.inSeconds / 0.25) }
 
     /// Grants stay valid for this long after the coordinator's last update. A new coordinator is elected sooner.
-    var validity: Duration { .milliseconds(1500) * slowdown }
+    var grantValidity: Duration { .milliseconds(1500) * heartbeatScaleFactor }
     /// A coordinator without an update for this long is presumed dead.
-    var coordinatorSilence: Duration { .seconds(1) * slowdown }
+    var coordinatorTimeout: Duration { .seconds(1) * heartbeatScaleFactor }
     /// How long a node that has just started listens for an existing coordinator before it stands for election. This delays
     /// nothing, because the youngest node is the last candidate anyway.
-    static let firstWait = Duration.milliseconds(500)
-    /// A node that is silent for this long gets no more grants. After `release`, its shares are reassigned.
-    var silence: Duration { .milliseconds(800) * slowdown }
-    var release: Duration { .milliseconds(1400) * slowdown }
+    static let initialElectionDelay = Duration.milliseconds(500)
+    /// A node that is silent for this long gets no more grants. After `shareReleaseTimeout`, its shares are reassigned.
+    var peerSilenceTimeout: Duration { .milliseconds(800) * heartbeatScaleFactor }
+    var shareReleaseTimeout: Duration { .milliseconds(1400) * heartbeatScaleFactor }
     /// How long a node that has started or lost its coordinator waits for one before it falls back to equal shares.
     static let settlingTime = Duration.seconds(2)
 
-    package var isAlone: Bool { known == 1 }
-    var hasMajority: Bool { alive.count * 2 > known }
+    package var isAlone: Bool { knownNodeCount == 1 }
+    var hasMajority: Bool { liveNodeNames.count * 2 > knownNodeCount }
 
     /// Updates the cluster's membership.
     ///
     /// - Parameters:
     ///   - alive: The sorted names of the live nodes, including this one.
     ///   - known: The number of nodes in the cluster, including dead ones.
-    package mutating func nodes(alive: [String], known: Int, at now: Instant) {
-        if firstSeen == nil { firstSeen = now }
+    package mutating func updateNodes(alive: [String], known: Int, at now: Instant) {
+        if startedAt == nil { startedAt = now }
         let known = max(known, alive.count, 1)
-        guard alive != self.alive || known != self.known else { return }
-        let hadMajority = self.known > 1 && hasMajority
-        self.alive = alive
-        self.known = known
-        if known > 1, awaitingUntil == nil || (hasMajority && !hadMajority) {
-            awaitingUntil = now + Limits.settlingTime
+        guard alive != self.liveNodeNames || known != self.knownNodeCount else { return }
+        let hadMajority = self.knownNodeCount > 1 && hasMajority
+        self.liveNodeNames = alive
+        self.knownNodeCount = known
+        if known > 1, coordinatorWaitDeadline == nil || (hasMajority && !hadMajority) {
+            coordinatorWaitDeadline = now + Limits.settlingTime
         }
-        if let followed, !alive.contains(followed.name), vacantSince == nil { vacantSince = now }
+        if let followedCoordinator, !alive.contains(followedCoordinator.name), coordinatorVacantSince == nil {
+            coordinatorVacantSince = now
+        }
         if known == 1 {
             peers = [:]
-            followed = nil
+            followedCoordinator = nil
             coordinator = nil
-            awaitingUntil = nil
+            coordinatorWaitDeadline = nil
         }
-        review(at: now)
+        updateShareMode(at: now)
     }
 
     /// The next time at which the passing of time alone can change the shares. It is never in the past, because the next mutating
-    /// call performs an overdue `review` anyway.
+    /// call performs an overdue `updateShareMode` anyway.
     package func nextDeadline(at now: Instant) -> Instant? {
         if reviewAt == .distantFuture { return nil }
         return reviewAt > now ? reviewAt : now + Limits.retryInterval
     }
 
     /// Applies the changes that depend on time alone: a new day, expired grants, the end of the wait for a coordinator.
-    mutating func review(at now: Instant) {
+    mutating func updateShareMode(at now: Instant) {
         rollOverDay(at: now)
         let (shareMode, until) = shareMode(at: now)
         if self.shareMode == .following, shareMode == .equalShare || shareMode == .awaitingCoordinator {
             // The coordinator is lost, and its successor may have granted this node's shares to others.
-            awaitingUntil = max(awaitingUntil ?? now, now + Limits.settlingTime)
+            coordinatorWaitDeadline = max(coordinatorWaitDeadline ?? now, now + Limits.settlingTime)
             self.shareMode = .awaitingCoordinator
         } else {
             self.shareMode = shareMode
         }
         reviewAt = min(until ?? .distantFuture, dayEnd ?? .distantFuture)
-        if self.shareMode == .awaitingCoordinator, let awaitingUntil { reviewAt = min(reviewAt, awaitingUntil) }
-        apply(at: now)
+        if self.shareMode == .awaitingCoordinator, let coordinatorWaitDeadline {
+            reviewAt = min(reviewAt, coordinatorWaitDeadline)
+        }
+        applyShares(at: now)
     }
 
     private func shareMode(at now: Instant) -> (ShareMode, until: Instant?) {
-        if known == 1 { return (.alone, nil) }
-        if let followed, now - followed.heardAt < validity {
-            return (.following, followed.heardAt + validity)
+        if knownNodeCount == 1 { return (.alone, nil) }
+        if let followedCoordinator, now - followedCoordinator.heardAt < grantValidity {
+            return (.following, followedCoordinator.heardAt + grantValidity)
         }
-        if let awaitingUntil, now < awaitingUntil { return (.awaitingCoordinator, awaitingUntil) }
+        if let coordinatorWaitDeadline, now < coordinatorWaitDeadline {
+            return (.awaitingCoordinator, coordinatorWaitDeadline)
+        }
         return (.equalShare, nil)
     }
 
     // MARK: Shares
 
-    mutating func apply(at now: Instant) {
+    mutating func applyShares(at now: Instant) {
         for index in limiters.indices { applyShare(index, at: now) }
     }
 
@@ -134,8 +140,9 @@ extension Limits {
         switch shareMode {
         case .alone: return limiter.total
         case .awaitingCoordinator: return 0
-        case .equalShare: return limiter.equalShare(known: known)
-        case .following: return followed?.shares[limiter.id]?.share ?? limiter.equalShare(known: known)
+        case .equalShare: return limiter.equalShare(known: knownNodeCount)
+        case .following:
+            return followedCoordinator?.shares[limiter.id]?.share ?? limiter.equalShare(known: knownNodeCount)
         }
     }
 
@@ -144,10 +151,10 @@ extension Limits {
         let limiter = limiters[index]
         guard let day = limiter.count.day else { return 0 }
         switch shareMode {
-        case .alone: return max(0, limiter.total - limiter.elsewhere)
+        case .alone: return max(0, limiter.total - limiter.usageElsewhere)
         case .awaitingCoordinator: return limiter.count.used
         case .following:
-            if let granted = followed?.shares[limiter.id], granted.day == day {
+            if let granted = followedCoordinator?.shares[limiter.id], granted.day == day {
                 dailyEqualShares[index] = nil
                 return granted.share
             }
@@ -155,15 +162,15 @@ extension Limits {
         }
         // Cache the equal share. If it were recomputed from the remaining quota, it would grow with this node's own use.
         if let equalShare = dailyEqualShares[index], equalShare <= limiter.total { return equalShare }
-        let left = max(0, limiter.total - limiter.elsewhere - limiter.count.used)
-        let equalShare = limiter.count.used + left / max(1, known)
+        let left = max(0, limiter.total - limiter.usageElsewhere - limiter.count.used)
+        let equalShare = limiter.count.used + left / max(1, knownNodeCount)
         dailyEqualShares[index] = equalShare
         return equalShare
     }
 
     /// Whether the whole cluster has used up the daily limit.
-    func isSpent(_ index: Int) -> Bool {
+    func isDailyLimitExhausted(_ index: Int) -> Bool {
         let limiter = limiters[index]
-        return limiter.count.day != nil && limiter.count.used + limiter.elsewhere >= limiter.total
+        return limiter.count.day != nil && limiter.count.used + limiter.usageElsewhere >= limiter.total
     }
 }

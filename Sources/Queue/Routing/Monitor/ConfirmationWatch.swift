@@ -11,32 +11,32 @@ package struct ConfirmationWatch: Sendable {
         /// The sender and the domain that all unanswered transactions had in common. Only such mail moves.
         var scope = OutlierDetector.Scope.all
         /// Whether they went to one domain of several, which may simply be deferring them.
-        package fileprivate(set) var isOfDomain = false
+        package fileprivate(set) var isDomainSpecific = false
 
         package init(start: WallTime, end: WallTime? = nil) { (self.start, self.end) = (start, end) }
 
         /// Whether the silence casts doubt on mail to this domain.
-        package func concerns(domain: UInt64) -> Bool { !isOfDomain || scope.destination == domain }
+        package func concerns(domain: UInt64) -> Bool { !isDomainSpecific || scope.destination == domain }
 
         package func contains(_ time: WallTime) -> Bool { start <= time && end.map { time < $0 } ?? true }
     }
 
     package struct State: Hashable, Sendable {
         /// The 90th percentile of the delay until a confirmation arrives; nil unless the upstream reports on most of its mail.
-        package var usual: Duration?
+        package var usualReportDelay: Duration?
         /// The current or most recent period in which the upstream's reports were missing.
         package var silence: Silence?
 
         package init() {}
 
         package var isSilent: Bool { silence != nil && silence?.end == nil }
-        package var isWhollySilent: Bool { isSilent && silence?.isOfDomain == false }
+        package var isWhollySilent: Bool { isSilent && silence?.isDomainSpecific == false }
 
         func covers(_ mail: MailKey) -> Bool { covers(Scope(sender: mail.sender, destination: mail.domain)) }
         fileprivate func covers(_ scope: Scope) -> Bool { isSilent && silence?.scope.contains(scope) == true }
 
         /// A report is overdue after this time.
-        var limit: Duration { usual.map { min(max($0 * 4, .seconds(15)), .hours(1)) } ?? .hours(1) }
+        var reportTimeout: Duration { usualReportDelay.map { min(max($0 * 4, .seconds(15)), .hours(1)) } ?? .hours(1) }
     }
 
     fileprivate typealias Scope = OutlierDetector.Scope
@@ -54,40 +54,40 @@ package struct ConfirmationWatch: Sendable {
 
     /// Recognises the reports on mail that a silence covers. A report does not name the sender, but has the time of the 250.
     private struct CoveredMail {
-        private var firstOther: WallTime?
+        private var firstUncoveredAt: WallTime?
         /// A sample of the covered mail since then.
         private var times: [WallTime] = []
 
         mutating func add(_ time: WallTime, isCovered: Bool, limit: Duration) {
-            guard isCovered else { return firstOther = firstOther ?? time }
+            guard isCovered else { return firstUncoveredAt = firstUncoveredAt ?? time }
             guard times.last.map({ time < $0 || time - $0 >= limit / 16 }) ?? true else { return }
             times = times.suffix(63) + [time]
         }
 
-        func contains(_ time: WallTime) -> Bool { firstOther.map { time < $0 } ?? true || times.contains(time) }
+        func contains(_ time: WallTime) -> Bool { firstUncoveredAt.map { time < $0 } ?? true || times.contains(time) }
     }
 
     /// The upstream counts as silent once the reports for this many consecutive transactions are overdue.
-    private static let run = 5
+    private static let overdueCountForSilence = 5
     private static let sampleCounts = 10...64
-    private static let leastReportedShare = 0.75
+    private static let minimumReportedShare = 0.75
     /// Gossip about an accepted transaction can arrive this much later than the upstream's report on it.
     private static let gossipDelay = Duration.seconds(2)
     private static let probeInterval = Duration.minutes(5)
 
     package private(set) var state = State()
-    private var adopted: [UInt8]?
+    private var adoptedRecord: [UInt8]?
     private var changedAt: Instant?
-    /// The accepted transactions and the reports that this node (`own`) and each peer have counted since they started.
-    private var own = (accepted: UInt64(0), reported: UInt64(0))
+    /// The accepted transactions and the reports that this node (`ownCounts`) and each peer have counted since they started.
+    private var ownCounts = (accepted: UInt64(0), reported: UInt64(0))
     private var senders = Streak()
     private var domains = Streak()
     /// What all counted transactions have in common.
-    private var traffic: Scope?
+    private var commonScope: Scope?
     private var peers: [String: (accepted: UInt64, reported: UInt64)] = [:]
     /// The cluster's counts of accepted transactions and of reports. Both are halved when the reports exceed 1,000.
     private var recent = (accepted: 0.0, reported: 0.0)
-    /// The first `run` transactions that the upstream accepted after its last report, apart from those that a silence covers.
+    /// The first `overdueCountForSilence` transactions that the upstream accepted after its last report, apart from those that a silence covers.
     private var unanswered: [(at: Now, scope: Scope)] = []
     private var lastReport: Instant?
     private var lastAccepted: Instant?
@@ -100,36 +100,37 @@ package struct ConfirmationWatch: Sendable {
     // MARK: Counting
 
     /// The upstream has accepted a transaction.
-    package mutating func accepted(_ mail: MailKey, at now: Now) {
-        own.accepted += 1
-        if state.isSilent { covered.add(now.wall, isCovered: state.covers(mail), limit: state.limit) }
+    package mutating func recordAccepted(_ mail: MailKey, at now: Now) {
+        ownCounts.accepted += 1
+        if state.isSilent { covered.add(now.wall, isCovered: state.covers(mail), limit: state.reportTimeout) }
         senders.add(mail.sender)
         domains.add(mail.domain)
         countAccepted(1, Scope(sender: mail.sender, destination: mail.domain), at: now)
     }
 
     /// The upstream has reported on mail that it accepted at `sent`.
-    package mutating func reported(domain: UInt64, sent: WallTime, isConfirmation: Bool, at now: Now) {
+    package mutating func recordReport(domain: UInt64, sent: WallTime, isConfirmation: Bool, at now: Now) {
         let delay = max(.zero, now.wall - sent)
         if isConfirmation {
-            delays.append(min(delay, state.limit))
+            delays.append(min(delay, state.reportTimeout))
             if delays.count > ConfirmationWatch.sampleCounts.upperBound { _ = delays.popFirst() }
         }
         // Reports on older mail do not show that new mail is delivered: even a suspended account still sends them.
-        guard delay <= state.limit || state.silence?.contains(sent) == true else { return }
-        own.reported += 1
+        guard delay <= state.reportTimeout || state.silence?.contains(sent) == true else { return }
+        ownCounts.reported += 1
         countReported(1, at: now.instant)
         guard state.isSilent, let silence = state.silence else { return }
-        if silence.isOfDomain ? silence.concerns(domain: domain) : covered.contains(sent) { hasResumed = true }
+        if silence.isDomainSpecific ? silence.concerns(domain: domain) : covered.contains(sent) { hasResumed = true }
     }
 
     private mutating func countAccepted(_ count: UInt64, _ scope: Scope, at now: Now) {
         recent.accepted += Double(count)
-        traffic = traffic?.widened(toContain: scope) ?? scope
+        commonScope = commonScope?.widened(toContain: scope) ?? scope
         guard !state.covers(scope) else { return lastAccepted = now.instant }
         guard lastReport.map({ now.instant - $0 > ConfirmationWatch.gossipDelay }) ?? true else { return }
         unanswered += repeatElement(
-            (at: now, scope: scope), count: min(Int(clamping: count), ConfirmationWatch.run - unanswered.count))
+            (at: now, scope: scope),
+            count: min(Int(clamping: count), ConfirmationWatch.overdueCountForSilence - unanswered.count))
     }
 
     private mutating func countReported(_ count: UInt64, at now: Instant) {
@@ -145,15 +146,17 @@ package struct ConfirmationWatch: Sendable {
         var new = state
         if state.isSilent, hasResumed {
             new.silence?.end = now.wall
-        } else if state.usual != nil, isUnanswered(for: state.limit, at: now.instant) {
+        } else if state.usualReportDelay != nil, isUnanswered(for: state.reportTimeout, at: now.instant) {
             new.silence = silenceOfUnanswered
-        } else if !state.isSilent, let measured {
-            if let usual = state.usual {
+        } else if !state.isSilent, let measuredReportDelay {
+            if let usual = state.usualReportDelay {
                 // Adapt slowly, or a backlog of late reports would become the norm.
                 let isDue = changedAt.map { now.instant - $0 >= .minutes(1) } ?? true
-                if isDue, measured > usual * 1.5 || measured < usual / 1.5 { new.usual = measured }
-            } else if recent.reported >= recent.accepted * ConfirmationWatch.leastReportedShare {
-                new.usual = measured
+                if isDue, measuredReportDelay > usual * 1.5 || measuredReportDelay < usual / 1.5 {
+                    new.usualReportDelay = measuredReportDelay
+                }
+            } else if recent.reported >= recent.accepted * ConfirmationWatch.minimumReportedShare {
+                new.usualReportDelay = measuredReportDelay
             }
         }
         return new == state ? nil : new
@@ -161,12 +164,12 @@ package struct ConfirmationWatch: Sendable {
 
     private var silenceOfUnanswered: Silence {
         // Backdate the start: reports on earlier mail may have kept arriving after the first message was lost.
-        var silence = Silence(start: unanswered[0].at.wall + (.zero - state.limit))
+        var silence = Silence(start: unanswered[0].at.wall + (.zero - state.reportTimeout))
         silence.scope = unanswered[0].scope
         // Without a report in between, this is the same silence, and it concerns more mail than it seemed to.
         if state.isSilent, let current = state.silence, !hasReportedInSilence { silence = current }
         silence.scope = unanswered.reduce(silence.scope) { $0.widened(toContain: $1.scope) }
-        silence.isOfDomain = silence.scope.destination != 0 && traffic?.destination == 0
+        silence.isDomainSpecific = silence.scope.destination != 0 && commonScope?.destination == 0
         return silence
     }
 
@@ -181,7 +184,7 @@ package struct ConfirmationWatch: Sendable {
 
     /// Whether reports have been missing for half of the time after which the upstream counts as silent.
     package func isSuspected(at now: Instant) -> Bool {
-        state.usual != nil && isUnanswered(for: state.limit / 2, at: now)
+        state.usualReportDelay != nil && isUnanswered(for: state.reportTimeout / 2, at: now)
     }
 
     /// Whether to send a probe message through a silent upstream. Without probes, its recovery would go unnoticed.
@@ -190,13 +193,14 @@ package struct ConfirmationWatch: Sendable {
     }
 
     /// Records that a message was routed to the upstream, which postpones the next probe.
-    package mutating func probed(at now: Instant) { lastAccepted = now }
+    package mutating func recordProbe(at now: Instant) { lastAccepted = now }
 
     private func isUnanswered(for time: Duration, at now: Instant) -> Bool {
-        unanswered.count == ConfirmationWatch.run && unanswered.allSatisfy { now - $0.at.instant >= time }
+        unanswered.count == ConfirmationWatch.overdueCountForSilence
+            && unanswered.allSatisfy { now - $0.at.instant >= time }
     }
 
-    private var measured: Duration? {
+    private var measuredReportDelay: Duration? {
         guard ConfirmationWatch.sampleCounts.contains(delays.count) else { return nil }
         return max(.seconds(1), (0..<delays.count).map { delays[$0] }.sorted()[(delays.count - 1) * 9 / 10])
     }
@@ -210,19 +214,19 @@ package struct ConfirmationWatch: Sendable {
             hasResumed = false
             covered = CoveredMail()
         }
-        if new.usual == nil { (delays, recent) = (Deque(), (0, 0)) }
+        if new.usualReportDelay == nil { (delays, recent) = (Deque(), (0, 0)) }
         (state, changedAt) = (new, now)
     }
 
     /// Applies the cluster record only if it has changed, so that a local state which could not be stored is not overwritten.
     package mutating func adopt(_ record: [UInt8]?, at now: Instant) {
-        guard record != adopted, let record, let new = State(decoding: record) else { return }
-        adopted = record
+        guard record != adoptedRecord, let record, let new = State(decoding: record) else { return }
+        adoptedRecord = record
         change(to: new, at: now)
     }
 
-    package var published: [UInt8] {
-        encode([own.accepted, own.reported, senders.value, senders.length, domains.value, domains.length])
+    package var encodedCounts: [UInt8] {
+        encode([ownCounts.accepted, ownCounts.reported, senders.value, senders.length, domains.value, domains.length])
     }
 
     package mutating func absorb(_ published: [UInt8], from peer: String, at now: Now) {
@@ -245,34 +249,38 @@ package struct ConfirmationWatch: Sendable {
 }
 
 extension ConfirmationWatch.State {
-    /// `usual`, `silence.start` and `silence.end`, each in milliseconds, with 0 for nil. The scope follows, which version 0.3.0
+    /// `usualReportDelay`, `silence.start` and `silence.end`, each in milliseconds, with 0 for nil. The scope follows, which version 0.3.0
     /// neither writes nor reads.
     package var encoded: [UInt8] {
-        let times = [usual.map { $0.nanoseconds / 1_000_000 }, silence?.start.milliseconds, silence?.end?.milliseconds]
-        let scope: [UInt64] = silence.map { [$0.scope.sender, $0.scope.destination, $0.isOfDomain ? 1 : 0] } ?? []
+        let times = [
+            usualReportDelay.map { $0.nanoseconds / 1_000_000 }, silence?.start.milliseconds,
+            silence?.end?.milliseconds,
+        ]
+        let scope: [UInt64] =
+            silence.map { [$0.scope.sender, $0.scope.destination, $0.isDomainSpecific ? 1 : 0] } ?? []
         return encode(times.map { UInt64(clamping: $0 ?? 0) } + scope)
     }
 
     fileprivate init?(decoding bytes: [UInt8]) {
         guard let numbers = decode(3, from: bytes) else { return nil }
         let times = numbers.map { $0 == 0 ? nil : Int64(min($0, 1 << 48)) }
-        usual = times[0].map { min(.milliseconds($0), .hours(1)) }
+        usualReportDelay = times[0].map { min(.milliseconds($0), .hours(1)) }
         silence = times[1].map {
             .init(start: WallTime(milliseconds: $0), end: times[2].map { WallTime(milliseconds: $0) })
         }
         guard let all = decode(6, from: bytes) else { return }
         silence?.scope = .init(sender: all[3], destination: all[4])
-        silence?.isOfDomain = all[5] != 0
+        silence?.isDomainSpecific = all[5] != 0
     }
 }
 
 private func encode(_ numbers: [UInt64]) -> [UInt8] {
     var writer = ByteWriter()
-    for number in numbers { writer.writeVariable(number) }
+    for number in numbers { writer.writeVarint(number) }
     return writer.bytes
 }
 
 private func decode(_ count: Int, from bytes: [UInt8]) -> [UInt64]? {
     var reader = ByteReader(bytes)
-    return try? (0..<count).map { _ in try reader.readVariable() }
+    return try? (0..<count).map { _ in try reader.readVarint() }
 }

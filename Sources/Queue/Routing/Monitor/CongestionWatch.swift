@@ -3,8 +3,8 @@ package import Primitives
 /// An upstream's queue and connections on this node, at one moment.
 package struct QueueSample {
     /// The jobs that a connection could take now, and those together with the jobs that wait for a limit.
-    package var ready = 0
-    package var waiting = 0
+    package var readyJobCount = 0
+    package var waitingJobCount = 0
     /// Whether jobs wait for a limit while throttling has lowered some.
     package var isPaced = false
     package var connections = 0
@@ -31,11 +31,13 @@ package struct CongestionWatch: Sendable {
 
     package var medianTransaction: Duration? { durations.median }
 
-    mutating func finished(after total: Duration, response: Duration?, isConnectionUsable: Bool, at now: Instant) {
+    mutating func recordTransaction(
+        after total: Duration, response: Duration?, isConnectionUsable: Bool, at now: Instant
+    ) {
         if let response { responseTimes.add(response, at: now) }
         if isConnectionUsable { stalledFor = nil }
         durations.record(total, at: now)
-        backlog.finished += 1
+        backlog.finishedTransactionCount += 1
     }
 }
 
@@ -44,16 +46,18 @@ extension UpstreamMonitor {
     private var congestionDelay: Duration { targetDelay / 5 }
     private static let congestionPeriod = Duration.seconds(5)
     /// How long a throttling reply is assumed to be the reason why jobs wait for limits.
-    private static let throttlingMemory = Duration.minutes(10)
+    private static let throttlingAttributionPeriod = Duration.minutes(10)
 
     /// The age at which mail must leave a stalled connection, for another upstream to deliver it within `targetDelay`.
-    package var latestMove: Duration { targetDelay - congestionDelay }
+    package var maximumAgeBeforeFailover: Duration { targetDelay - congestionDelay }
 
     /// The wait for a reply after which a connection counts as stalled.
     package func stallLimit(of upstream: Int) -> Duration {
         // A time that makes mail late does not become acceptable by being usual.
-        guard let usual = congestion[upstream].responseTimes.usual, usual < latestMove else { return targetDelay / 3 }
-        return min(max(targetDelay / 3, usual * 2), latestMove)
+        guard let usual = congestion[upstream].responseTimes.usual, usual < maximumAgeBeforeFailover else {
+            return targetDelay / 3
+        }
+        return min(max(targetDelay / 3, usual * 2), maximumAgeBeforeFailover)
     }
 
     /// Takes the periodic sample of an upstream's queue. Returns true if the upstream is congested.
@@ -61,16 +65,19 @@ extension UpstreamMonitor {
     /// - Parameter peers: The upstreams whose speed is comparable.
     package mutating func review(_ sample: QueueSample, of upstream: Int, peers: [Int], at now: Instant) -> Bool {
         outliers[upstream].expire(at: now)
-        congestion[upstream].backlog.sample(waiting: sample.waiting, hasReady: sample.ready > 0, at: now)
+        congestion[upstream].backlog.sample(
+            waiting: sample.waitingJobCount, hasReady: sample.readyJobCount > 0, at: now)
         congestion[upstream].stalledFor = sample.stalls.count * 2 >= sample.connections ? sample.stalls.max() : nil
-        guard !direct.has(upstream: upstream) else { return false }
+        guard !directUpstreams.has(upstream: upstream) else { return false }
         let isThrottled =
             sample.isPaced
-            && congestion[upstream].lastThrottled.map { now - $0 < UpstreamMonitor.throttlingMemory } == true
-        let since = sample.ready > 0 || isThrottled ? congestion[upstream].waitingSince ?? now : nil
+            && congestion[upstream].lastThrottled.map { now - $0 < UpstreamMonitor.throttlingAttributionPeriod } == true
+        let since = sample.readyJobCount > 0 || isThrottled ? congestion[upstream].waitingSince ?? now : nil
         congestion[upstream].waitingSince = since
         // An authoritative upstream keeps its queue, unless that is there only to be refused, one message at a time.
-        guard let since, !authoritative.has(upstream: upstream) || health[upstream].isRefusing else { return false }
+        guard let since, !authoritativeUpstreams.has(upstream: upstream) || health[upstream].isRefusing else {
+            return false
+        }
         let lastAnswer = health[upstream].lastAnswer ?? since
         let isHanging =
             !sample.stalls.isEmpty && now - lastAnswer >= congestionDelay

@@ -13,7 +13,9 @@ package struct MailKey: Hashable, Sendable {
     }
 
     /// The mailbox provider, or the domain if that has no known provider.
-    package var place: RecentRefusals.Place { provider == .other ? .domain(domain) : .provider(provider) }
+    package var refusalSource: RecentRefusals.RefusalSource {
+        provider == .other ? .domain(domain) : .provider(provider)
+    }
 
-    var scope: OutlierDetector.Scope { OutlierDetector.Scope(sender: sender, destination: place.number) }
+    var scope: OutlierDetector.Scope { OutlierDetector.Scope(sender: sender, destination: refusalSource.number) }
 }

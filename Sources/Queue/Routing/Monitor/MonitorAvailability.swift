@@ -15,7 +15,7 @@ package struct Availability: Hashable, Sendable {
 
 extension UpstreamMonitor {
     /// The lowest health factor of a usable upstream, which must still get some mail so that its recovery is noticed.
-    private static let leastHealth = 0.01
+    private static let minimumHealthFactor = 0.01
 
     package func availability(of upstream: Int, for mail: MailKey, at now: Instant) -> Availability {
         var result = Availability(
@@ -35,19 +35,20 @@ extension UpstreamMonitor {
     func healthFactor(of upstream: Int, at now: Instant) -> Double {
         // An array subscript would copy the element, and this runs for every upstream and message.
         health.withUnsafeBufferPointer {
-            $0[upstream].isUsable ? max(UpstreamMonitor.leastHealth, $0[upstream].factor(at: now)) : 0
+            $0[upstream].isUsable ? max(UpstreamMonitor.minimumHealthFactor, $0[upstream].factor(at: now)) : 0
         }
     }
 
     func reputationFactor(of upstream: Int, _ provider: ProviderID, at now: Instant) -> Double {
-        authoritative.has(upstream: upstream) ? 1 : reputation.factor(upstream: upstream, provider: provider, at: now)
+        authoritativeUpstreams.has(upstream: upstream)
+            ? 1 : reputation.factor(upstream: upstream, provider: provider, at: now)
     }
 
     func restriction(of upstream: Int, for mail: MailKey, at now: Instant) -> (
         share: Double, reason: Availability.Reason
     )? {
         if now < congestion[upstream].congestedUntil { return (0, .congested) }
-        if silent != 0, isSilent(upstream, for: mail), !confirmations[upstream].isProbeDue(at: now) {
+        if silentUpstreams != 0, isSilent(upstream, for: mail), !confirmations[upstream].isProbeDue(at: now) {
             return (0, .silent)
         }
         guard !outliers[upstream].ejections.isEmpty else { return nil }
@@ -56,10 +57,10 @@ extension UpstreamMonitor {
     }
 
     /// The upstreams that are up and enabled.
-    package var usable: Router.Mask { Router.Mask(health.indices) { health[$0].isUsable } }
+    package var usableUpstreams: Router.Mask { Router.Mask(health.indices) { health[$0].isUsable } }
 
     /// The upstreams that are disabled or removed.
-    package var off: Router.Mask { Router.Mask(health.indices) { health[$0].isOff } }
+    package var disabledUpstreams: Router.Mask { Router.Mask(health.indices) { health[$0].isOff } }
 
     /// Reads in one call the health values that every message needs, and clears an expired hold on new connections. Reading them
     /// separately copies `UpstreamHealth` each time.

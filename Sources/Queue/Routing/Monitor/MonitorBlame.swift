@@ -26,8 +26,10 @@ extension UpstreamMonitor {
             }
         }
         // Such failures of an MX site pause only that site or source address.
-        if direct.has(upstream: upstream), !failure.reply.isPermanent || failure.cause == .permission { return nil }
-        if failure.cause != .overdue { results[upstream].failed(failure.reply, at: now) }
+        if directUpstreams.has(upstream: upstream), !failure.reply.isPermanent || failure.cause == .permission {
+            return nil
+        }
+        if failure.cause != .overdue { results[upstream].recordFailure(failure.reply, at: now) }
         return countOutlier(failure, for: mail, names, alternatives: alternatives, at: now)
     }
 
@@ -41,7 +43,7 @@ extension UpstreamMonitor {
             let ejected = countOutlier(failure, for: mail, names, alternatives: alternatives, at: now)
         else { return nil }
         // `status` needs the reason, also if that is a deferral, or if another node records the report.
-        results[failure.upstream].failedLate(failure.reply, at: now)
+        results[failure.upstream].recordLateFailure(failure.reply, at: now)
         return ejected
     }
 
@@ -50,8 +52,8 @@ extension UpstreamMonitor {
     ) -> Ejected? {
         let upstream = failure.upstream
         // A block by a known mailbox provider is left to `Reputation`, which probes the block more carefully.
-        guard failure.cause != .block || mail.provider == .other, !authoritative.has(upstream: upstream),
-            let scope = outliers[upstream].failed(in: scopes(explaining: failure, mail), at: now)
+        guard failure.cause != .block || mail.provider == .other, !authoritativeUpstreams.has(upstream: upstream),
+            let scope = outliers[upstream].recordFailure(in: scopes(explaining: failure, mail), at: now)
         else { return nil }
         let share = outliers[upstream].failureShare(in: scope)
         let hasBetter = outliers.indices.contains {
@@ -69,7 +71,7 @@ extension UpstreamMonitor {
         // A failure at MAIL cannot depend on the destination, as no recipient was sent yet. With direct delivery, or if a known
         // provider may have rejected the content, the failure counts only for mail to the same destination.
         let isLocal =
-            direct.has(upstream: failure.upstream)
+            directUpstreams.has(upstream: failure.upstream)
             || failure.isUnexplainedRejection && failure.stage != .mail && mail.provider != .other
         return mail.scope.enclosing.filter { $0.destination == 0 ? !isLocal : isLocal || failure.stage != .mail }
             .filter { $0.sender != 0 || failure.cause != .sender }
@@ -83,11 +85,11 @@ extension UpstreamMonitor {
     }
 
     package func deliversOtherMail(_ upstream: Int, to provider: ProviderID, at now: Instant) -> Bool {
-        if let watch = rejections[upstream].dropFirst(Int(provider.number)).first, watch.knowsSenders {
+        if let watch = rejections[upstream].dropFirst(Int(provider.number)).first, watch.hasAcceptedSenders {
             return watch.deliversOtherMail(at: now)
         }
         // Spam also goes to providers that ordinary mail does not. A relay host's filter is the same for all.
-        return !direct.has(upstream: upstream) && rejections[upstream].contains { $0.isRejectingSome(at: now) }
+        return !directUpstreams.has(upstream: upstream) && rejections[upstream].contains { $0.isRejectingSome(at: now) }
     }
 
     /// Allows one failover per second to an upstream that is refusing mail and has refused this sender, so that a general outage

@@ -9,35 +9,36 @@ extension UpstreamMonitor {
     {
         switch observation {
         case .connected(let connect, let greeting):
-            if health[upstream].connected(connect: connect, greeting: greeting, at: now) { return .cameUp }
+            if health[upstream].recordConnection(connect: connect, greeting: greeting, at: now) { return .cameUp }
         case .tls(let description): health[upstream].tls = description
         case .certificate(let expiry, let notice):
             health[upstream].certificateExpiry = expiry
-            health[upstream].certificateNotice = notice
+            health[upstream].certificateWarningPeriod = notice
         case .unreachable(let reason, let stage, let spread):
-            _ = health[upstream].failed(reason, stage: stage, spread: spread, at: now)
-        case .loginRefused(let reply, let stage): _ = health[upstream].loginRefused(reply, stage: stage, at: now)
+            _ = health[upstream].recordFailure(reason, stage: stage, spread: spread, at: now)
+        case .loginRefused(let reply, let stage): _ = health[upstream].recordLoginRefusal(reply, stage: stage, at: now)
         case .connectionRefused(let working): health[upstream].recordRefusalOfMore(than: working, at: now)
         case .concurrencyLimit(let others): health[upstream].reachedConcurrencyLimit(others: others, at: now)
-        case .probeBegan: health[upstream].beganProbe(at: now)
+        case .probeBegan: health[upstream].recordProbeStart(at: now)
         case .timing(let total, let response, let isUsable):
-            congestion[upstream].finished(after: total, response: response, isConnectionUsable: isUsable, at: now)
+            congestion[upstream].recordTransaction(
+                after: total, response: response, isConnectionUsable: isUsable, at: now)
         case .result(let isUnexplained): results[upstream].add(isUnexplained: isUnexplained, at: now)
         case .uncheckedRejection(let domain): results[upstream].recordUncheckedRejection(at: domain)
         case .uncheckedUnknownUser(let address): results[upstream].recordUnknownUser(address)
-        case .delayed(let reply): results[upstream].failed(reply, at: now)
+        case .delayed(let reply): results[upstream].recordFailure(reply, at: now)
         case .objection(let objection, let reply, let sender, let name):
             rejectedSenders[upstream].add(objection, to: sender, named: name, reply, at: now)
-            results[upstream].run.lastReply = reply
+            results[upstream].failureStreak.lastReply = reply
         case .source(let address, let receiver, let result):
             sources[upstream].record(result, of: address, at: receiver, now)
-        case .diverted(let receiver): sources[upstream].diverted(from: receiver)
+        case .diverted(let receiver): sources[upstream].recordDiversion(from: receiver)
         case .reportedFailure(let reply, let cause, let provider):
             // `upstream-blocked` reports the rest.
-            if cause == .sender || provider == .other || authoritative.has(upstream: upstream) {
-                results[upstream].failedLate(reply, at: now)
+            if cause == .sender || provider == .other || authoritativeUpstreams.has(upstream: upstream) {
+                results[upstream].recordLateFailure(reply, at: now)
             }
-        case .confirmedKept(let mail): outliers[upstream].succeeded(mail.scope, at: now)
+        case .confirmedKept(let mail): outliers[upstream].recordSuccess(mail.scope, at: now)
         case .confirmed(let mail):
             reputation.record(
                 .good, upstream: upstream, provider: mail.provider, reply: "", fromFeedback: true, at: now)
@@ -56,16 +57,18 @@ extension UpstreamMonitor {
         var changes: ConditionChanges = []
         let provider = Int(mail.provider.number)
         while rejections[upstream].count <= provider { rejections[upstream].append(RejectionWatch()) }
-        if evidence.isMessageRejected { rejections[upstream][provider].rejected(from: mail.sender, at: now.instant) }
+        if evidence.isMessageRejected {
+            rejections[upstream][provider].recordRejected(from: mail.sender, at: now.instant)
+        }
         if evidence.delivered > 0 {
-            if results[upstream].delivered(at: now.instant) { changes.insert(.stoppedDeferring) }
-            rejections[upstream][provider].accepted(from: mail.sender, began: evidence.began)
-            rejectedSenders[upstream].accepted(mail.sender)
+            if results[upstream].recordDelivery(at: now.instant) { changes.insert(.stoppedDeferring) }
+            rejections[upstream][provider].recordAccepted(from: mail.sender, began: evidence.began)
+            rejectedSenders[upstream].recordAccepted(mail.sender)
             // The sender's new mail no longer queues behind the retries.
             refusedSenders.remove(mail.sender, at: .upstream(upstream))
-            if reporting.has(upstream: upstream) { confirmations[upstream].accepted(mail, at: now) }
+            if reportingUpstreams.has(upstream: upstream) { confirmations[upstream].recordAccepted(mail, at: now) }
             if !outliers[upstream].isEmpty, !evidence.isOverdue {
-                outliers[upstream].succeeded(mail.scope, at: now.instant)
+                outliers[upstream].recordSuccess(mail.scope, at: now.instant)
             }
         }
         if evidence.throttledAt != nil { congestion[upstream].lastThrottled = now.instant }
@@ -76,24 +79,25 @@ extension UpstreamMonitor {
                 .good, upstream: upstream, provider: mail.provider, reply: "", fromFeedback: false, at: now.instant)
         }
         if evidence.isAnswered || evidence.delivered > 0,
-            health[upstream].answered(at: now.instant)
+            health[upstream].recordAnswer(at: now.instant)
         {
             changes.insert(.cameUp)
         }
         // With direct delivery, one domain's rejections say nothing about other domains.
-        return direct.has(upstream: upstream) ? changes : changes.union(countRefusal(evidence, of: upstream, for: mail))
+        return directUpstreams.has(upstream: upstream)
+            ? changes : changes.union(countRefusal(evidence, of: upstream, for: mail))
     }
 
     /// Records that a sender was rejected, so that the resulting slowdown does not affect other senders.
-    package mutating func recordRefusal(of sender: UInt64, at place: RecentRefusals.Place, _ now: Instant) {
+    package mutating func recordRefusal(of sender: UInt64, at place: RecentRefusals.RefusalSource, _ now: Instant) {
         refusedSenders.add(sender, at: place, now)
     }
 
     /// Records that a bounce storm has held mail. Returns the addresses that the storm's first rejections called unknown.
     package mutating func recordHold(by upstream: Int, at now: Instant) -> [Address] {
         results[upstream].lastHold = now
-        defer { results[upstream].run.unknownUsers = [] }
-        return results[upstream].run.unknownUsers
+        defer { results[upstream].failureStreak.unknownUsers = [] }
+        return results[upstream].failureStreak.unknownUsers
     }
 
     private mutating func countRefusal(_ evidence: TransactionEvidence, of upstream: Int, for mail: MailKey)
@@ -105,11 +109,11 @@ extension UpstreamMonitor {
             return wasRefusing ? .stoppedRefusing : []
         }
         guard let reply = evidence.refusal else { return [] }
-        results[upstream].run.lastReply = reply
+        results[upstream].failureStreak.lastReply = reply
         guard evidence.failed > 0 else { return [] }
         // Retries prove nothing: the mail for dead domains becomes due together.
-        if reply.isTransient, evidence.isFirstTry { results[upstream].deferred(at: mail.domain) }
-        if !evidence.isKnownDestinationFault { results[upstream].run.failures += 1 }
+        if reply.isTransient, evidence.isFirstTry { results[upstream].recordDeferral(at: mail.domain) }
+        if !evidence.isKnownDestinationFault { results[upstream].failureStreak.failures += 1 }
         guard results[upstream].isRefusing, !wasRefusing else { return [] }
         health[upstream].isRefusing = true
         return .beganRefusing
@@ -118,7 +122,7 @@ extension UpstreamMonitor {
     mutating func lowerReputation(
         of upstream: Int, for mail: MailKey, _ reply: String, isReported: Bool, at now: Instant
     ) {
-        guard !authoritative.has(upstream: upstream) else { return }
+        guard !authoritativeUpstreams.has(upstream: upstream) else { return }
         // The domains without a known provider share one reputation, which one of them must not decide for the others.
         if mail.provider == .other, !results[upstream].recordBlock(at: mail.domain, now),
             reputation.trust(upstream: upstream, provider: .other, at: now).state != .blocked

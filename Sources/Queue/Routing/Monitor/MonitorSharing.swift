@@ -9,12 +9,14 @@ extension UpstreamMonitor {
     }
 
     /// Sets the names of the live nodes, including this one.
-    package mutating func nodes(alive: [String]) {
-        for upstream in health.indices { health[upstream].nodes(alive: alive) }
+    package mutating func updateNodes(alive: [String]) {
+        for upstream in health.indices { health[upstream].updateNodes(alive: alive) }
     }
 
     /// Sets whether a peer that cannot use the upstream has asked this node to publish each successful contact with it.
-    package mutating func setWatched(_ isWatched: Bool, _ upstream: Int) { health[upstream].isWatched = isWatched }
+    package mutating func setWatched(_ isWatched: Bool, _ upstream: Int) {
+        health[upstream].isWatchedByPeer = isWatched
+    }
 
     /// Applies a peer's record. Records of other kinds, and of unknown upstreams, are ignored.
     package mutating func absorb(
@@ -43,7 +45,7 @@ extension UpstreamMonitor {
     }
 
     /// Returns the changes of block state since the last call.
-    package mutating func takeBlockChanges() -> [ReputationEvent] { reputation.events() }
+    package mutating func takeBlockChanges() -> [ReputationEvent] { reputation.takeEvents() }
 
     private func upstream(in key: String, after prefix: String) -> Int? {
         key.removing(prefix: prefix).flatMap(reputation.upstreams.firstIndex)

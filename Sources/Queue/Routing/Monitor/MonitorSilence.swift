@@ -6,7 +6,7 @@ extension UpstreamMonitor {
     package mutating func recordReport(
         by upstream: Int, domain: UInt64, sent: WallTime, isConfirmation: Bool, at now: Now
     ) {
-        confirmations[upstream].reported(domain: domain, sent: sent, isConfirmation: isConfirmation, at: now)
+        confirmations[upstream].recordReport(domain: domain, sent: sent, isConfirmation: isConfirmation, at: now)
     }
 
     /// Applies the cluster's record and the peers' counts. Returns a new state for the caller to store and to pass to `change`.
@@ -29,15 +29,17 @@ extension UpstreamMonitor {
 
     /// Whether this mail avoids the upstream, because reports on such mail are overdue.
     func isSilent(_ upstream: Int, for mail: MailKey) -> Bool {
-        guard silent.has(upstream: upstream), !authoritative.has(upstream: upstream) else { return false }
+        guard silentUpstreams.has(upstream: upstream), !authoritativeUpstreams.has(upstream: upstream) else {
+            return false
+        }
         let own = confirmations[upstream].state
         return own.isSilent ? own.covers(mail) : confirmations.contains { $0.state.covers(mail) }
     }
 
     private mutating func updateSilent(at now: Instant) {
-        silent = Router.Mask(confirmations.indices) { confirmations[$0].state.isSilent }
-        guard silent != 0 else { return }
+        silentUpstreams = Router.Mask(confirmations.indices) { confirmations[$0].state.isSilent }
+        guard silentUpstreams != 0 else { return }
         // Include suspected upstreams: if Baton's feedback listener fails, all upstreams fall silent, at slightly different times.
-        silent |= Router.Mask(confirmations.indices) { confirmations[$0].isSuspected(at: now) }
+        silentUpstreams |= Router.Mask(confirmations.indices) { confirmations[$0].isSuspected(at: now) }
     }
 }

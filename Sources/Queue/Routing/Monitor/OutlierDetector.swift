@@ -41,7 +41,7 @@ package struct OutlierDetector: Sendable {
         package let label: String
         package let until: Instant
         /// How often the scope was ejected before, without a recovery in between.
-        let repeats: Int
+        let previousEjectionCount: Int
         /// Whether the upstream has accepted mail of the scope since `until`.
         var hasSucceeded = false
     }
@@ -71,26 +71,26 @@ package struct OutlierDetector: Sendable {
     /// A scope is ejected after `failuresInRow` consecutive failures, or after `failuresInWindow` failures in its window.
     private static let failuresInRow = 5
     private static let failuresInWindow = 12
-    private static let leastFailureShare = 0.12
-    private static let firstPeriod = Duration.seconds(30)
-    private static let longestPeriod = Duration.minutes(5)
+    private static let minimumFailureShare = 0.12
+    private static let initialEjectionPeriod = Duration.seconds(30)
+    private static let maximumEjectionPeriod = Duration.minutes(5)
     /// After an ejection ends, the upstream's traffic grows from 10 % to 100 % of its usual share within this time.
-    private static let returnTime = Duration.seconds(30)
-    /// If the upstream works for this long after an ejection, its next ejection lasts only `firstPeriod` again.
+    private static let rampUpDuration = Duration.seconds(30)
+    /// If the upstream works for this long after an ejection, its next ejection lasts only `initialEjectionPeriod` again.
     private static let probation = Duration.minutes(10)
     /// How long failures count: long enough to detect a fault at one message a minute.
-    private static let memory = Duration.hours(3)
+    private static let failureRetention = Duration.hours(3)
     /// The limits on `records` and `ejections`. Once one is reached, new scopes other than `Scope.all` are ignored.
     private static let maximumRecords = 1024
     private static let maximumEjections = 64
-    private static let publishedScopes = 8
+    private static let maximumPublishedScopes = 8
 
     private var records: [Scope: Record] = [:]
     package private(set) var ejections: [Scope: Ejection] = [:]
     private var peers: [String: (heard: Instant, windows: [Scope: Window])] = [:]
     private var hasChanged = false
-    private var published = Instant(nanoseconds: 0)
-    private var swept = Instant(nanoseconds: 0)
+    private var publishedAt = Instant(nanoseconds: 0)
+    private var sweptAt = Instant(nanoseconds: 0)
 
     package init() {}
 
@@ -99,7 +99,7 @@ package struct OutlierDetector: Sendable {
 
     // MARK: Results
 
-    package mutating func succeeded(_ mail: Scope, at now: Instant) {
+    package mutating func recordSuccess(_ mail: Scope, at now: Instant) {
         for scope in mail.enclosing {
             if let index = records.index(forKey: scope) {
                 hasChanged = hasChanged || records.values[index].window.bits != 0
@@ -113,7 +113,7 @@ package struct OutlierDetector: Sendable {
     /// Records a failure, and returns the scope to eject, if any.
     ///
     /// - Parameter scopes: The scopes that can explain the failure, narrowest first.
-    package mutating func failed(in scopes: [Scope], at now: Instant) -> Scope? {
+    package mutating func recordFailure(in scopes: [Scope], at now: Instant) -> Scope? {
         guard !scopes.contains(where: { ejections[$0].map { now < $0.until } == true }) else { return nil }
         for scope in scopes where records.count < Self.maximumRecords || records[scope] != nil || scope == .all {
             var record = records[scope] ?? Record(lastFailure: now)
@@ -132,10 +132,10 @@ package struct OutlierDetector: Sendable {
     /// Whether the scope fails often enough for an ejection. Peers' failures count only if this node sees failures too, because a
     /// fault may affect a single node.
     private func isOutlier(_ scope: Scope) -> Bool {
-        guard let own = records[scope], own.rate.share >= Self.leastFailureShare else { return false }
+        guard let own = records[scope], own.rate.share >= Self.minimumFailureShare else { return false }
         let windows = [own.window] + peers.values.compactMap { $0.windows[scope] }
         let inRow = (own.window.failures == own.window.count ? windows : [own.window]).map(\.failuresInRow)
-        let failing = windows.filter { Double($0.failures) >= Double($0.count) * Self.leastFailureShare }
+        let failing = windows.filter { Double($0.failures) >= Double($0.count) * Self.minimumFailureShare }
         return inRow.reduce(0, +) >= Self.failuresInRow
             || failing.first == own.window && own.window.failures >= Self.failuresInWindow / 3
                 && failing.map(\.failures).reduce(0, +) >= Self.failuresInWindow
@@ -150,19 +150,19 @@ package struct OutlierDetector: Sendable {
 
     /// Ejects the upstream for this scope, twice as long as the last time if it has not recovered since. Returns the period.
     package mutating func eject(_ scope: Scope, label: String, at now: Instant) -> Duration {
-        let repeats = ejections[scope].map { $0.repeats + 1 } ?? 0
-        let period = min(Self.firstPeriod * (1 << min(repeats, 8)), Self.longestPeriod)
+        let repeats = ejections[scope].map { $0.previousEjectionCount + 1 } ?? 0
+        let period = min(Self.initialEjectionPeriod * (1 << min(repeats, 8)), Self.maximumEjectionPeriod)
         ejections = ejections.filter { !scope.contains($0.key) }
-        ejections[scope] = Ejection(label: label, until: now + period, repeats: repeats)
+        ejections[scope] = Ejection(label: label, until: now + period, previousEjectionCount: repeats)
         // This ejection accounts for these failures, so forget them. Ejecting a wider scope needs new failures.
         records = records.filter { !scope.contains($0.key) && !$0.key.contains(scope) }
         return period
     }
 
-    /// The factor, 0 to 1, for the upstream's usual share of this mail: 0 while it is ejected, and then rising over `returnTime`.
+    /// The factor, 0 to 1, for the upstream's usual share of this mail: 0 while it is ejected, and then rising over `rampUpDuration`.
     package func share(of mail: Scope, at now: Instant) -> Double {
         mail.enclosing.compactMap { ejections[$0]?.until }.map { until in
-            now < until ? 0 : min(1, 0.1 + (now - until).inSeconds / Self.returnTime.inSeconds)
+            now < until ? 0 : min(1, 0.1 + (now - until).inSeconds / Self.rampUpDuration.inSeconds)
         }.min() ?? 1
     }
 
@@ -170,22 +170,24 @@ package struct OutlierDetector: Sendable {
     package func isSuspected(for mail: Scope) -> Bool { mail.enclosing.contains { ejections[$0] != nil } }
 
     /// The ejections in force, and those after which the upstream's share is still being restored. The widest is first.
-    package func active(at now: Instant) -> [Ejection] {
-        ejections.sorted { $0.key < $1.key }.map(\.value).filter { now < $0.until + Self.returnTime }
+    package func activeEjections(at now: Instant) -> [Ejection] {
+        ejections.sorted { $0.key < $1.key }.map(\.value).filter { now < $0.until + Self.rampUpDuration }
     }
 
     /// Forgets old failures. Does its work at most every ten seconds.
     package mutating func expire(at now: Instant) {
-        guard now - swept >= .seconds(10) else { return }
-        swept = now
+        guard now - sweptAt >= .seconds(10) else { return }
+        sweptAt = now
         let isFull = records.count >= Self.maximumRecords
         records = records.filter { _, record in
-            now - record.lastFailure < (record.window.bits == 0 ? Self.probation : Self.memory)
+            now - record.lastFailure < (record.window.bits == 0 ? Self.probation : Self.failureRetention)
                 && !(isFull && record.window.failures < Self.failuresInRow - 1
                     && now - record.lastFailure > .seconds(10))
         }
-        ejections = ejections.filter { now - $0.value.until < ($0.value.hasSucceeded ? Self.probation : Self.memory) }
-        peers = peers.filter { now - $0.value.heard < Self.memory }
+        ejections = ejections.filter {
+            now - $0.value.until < ($0.value.hasSucceeded ? Self.probation : Self.failureRetention)
+        }
+        peers = peers.filter { now - $0.value.heard < Self.failureRetention }
     }
 
     /// Forgets all failures and ejections, at an operator's request or after a change of the upstream's settings.
@@ -199,15 +201,15 @@ package struct OutlierDetector: Sendable {
 
     /// The new value of the gossip record `failures/UPSTREAM`; nil if no update is due.
     package mutating func publish(at now: Instant) -> [UInt8]? {
-        guard hasChanged, now - published >= .seconds(1) else { return nil }
-        (hasChanged, published) = (false, now)
+        guard hasChanged, now - publishedAt >= .seconds(1) else { return nil }
+        (hasChanged, publishedAt) = (false, now)
         var windows = records.mapValues(\.window).filter { $0.value.bits != 0 }
         for (scope, ejection) in ejections where !ejection.hasSucceeded {
             windows[scope] = Window(bits: .max, count: UInt64.bitWidth)
         }
         var writer = ByteWriter(reserving: 64)
         let worst = windows.sorted { ($1.value.failures, $0.key) < ($0.value.failures, $1.key) }
-        for (scope, window) in worst.prefix(Self.publishedScopes) {
+        for (scope, window) in worst.prefix(Self.maximumPublishedScopes) {
             for number in [scope.sender, scope.destination, window.bits] { writer.write(number) }
             writer.write(UInt8(window.count))
         }
@@ -218,7 +220,7 @@ package struct OutlierDetector: Sendable {
     package mutating func absorb(from node: String, value: [UInt8], at now: Instant) {
         var reader = ByteReader(value)
         var windows: [Scope: Window] = [:]
-        while windows.count < Self.publishedScopes, let sender = try? reader.read(UInt64.self),
+        while windows.count < Self.maximumPublishedScopes, let sender = try? reader.read(UInt64.self),
             let destination = try? reader.read(UInt64.self), let bits = try? reader.read(UInt64.self),
             let count = try? reader.read(UInt8.self)
         {

@@ -2,13 +2,13 @@ internal import Primitives
 
 /// The median duration over the last few minutes, from the histograms of the current and the previous period.
 struct RecentDurations: Sendable {
-    private static let turn = Duration.seconds(150)
+    private static let rotationInterval = Duration.seconds(150)
     private var current = Histogram()
     private var past = Histogram()
     private var since: Instant?
 
     mutating func record(_ duration: Duration, at now: Instant) {
-        if let since, now - since > RecentDurations.turn {
+        if let since, now - since > RecentDurations.rotationInterval {
             past = current
             current = Histogram()
             self.since = now

@@ -5,7 +5,7 @@ package import Primitives
 /// A rejection may concern a single sender. Its consequences (a lower rate, backing off a domain, waiting out a
 /// provider's block) therefore apply only to senders that were rejected there themselves.
 package struct RecentRefusals: Sendable {
-    package enum Place: Hashable, Sendable {
+    package enum RefusalSource: Hashable, Sendable {
         /// At an upstream, for any recipient.
         case upstream(Int)
         /// At a mailbox provider.
@@ -24,37 +24,37 @@ package struct RecentRefusals: Sendable {
 
     /// Longer than the longest interval between probes of a domain (`Destinations`), so that entries last from probe to
     /// probe.
-    private static let memory = Duration.minutes(20)
+    private static let retention = Duration.minutes(20)
     /// About 6 MB. Beyond it the oldest entries are dropped, and their senders are tried normally again.
     private static let limit = 100_000
     /// An entry is refreshed at most this often.
-    private static let renewal = Duration.minutes(1)
+    private static let refreshInterval = Duration.minutes(1)
 
     private var refused: [UInt64: Instant] = [:]
     private var order = Deque<(key: UInt64, at: Instant)>()
 
     package var isEmpty: Bool { refused.isEmpty }
 
-    mutating func add(_ subject: UInt64, at place: Place, _ now: Instant) {
+    mutating func add(_ subject: UInt64, at place: RefusalSource, _ now: Instant) {
         let key = RecentRefusals.key(subject, place)
-        if let last = refused[key], now - last < RecentRefusals.renewal { return }
+        if let last = refused[key], now - last < RecentRefusals.refreshInterval { return }
         refused[key] = now
         order.append((key, now))
-        while let first = order.first, order.count > RecentRefusals.limit || now - first.at > RecentRefusals.memory {
+        while let first = order.first, order.count > RecentRefusals.limit || now - first.at > RecentRefusals.retention {
             _ = order.popFirst()
             if refused[first.key] == first.at { refused[first.key] = nil }
         }
     }
 
-    mutating func remove(_ subject: UInt64, at place: Place) {
+    mutating func remove(_ subject: UInt64, at place: RefusalSource) {
         if !refused.isEmpty { refused[RecentRefusals.key(subject, place)] = nil }
     }
 
-    package func contains(_ subject: UInt64, at place: Place, _ now: Instant) -> Bool {
-        refused[RecentRefusals.key(subject, place)].map { now - $0 <= RecentRefusals.memory } ?? false
+    package func contains(_ subject: UInt64, at place: RefusalSource, _ now: Instant) -> Bool {
+        refused[RecentRefusals.key(subject, place)].map { now - $0 <= RecentRefusals.retention } ?? false
     }
 
-    private static func key(_ subject: UInt64, _ place: Place) -> UInt64 {
+    private static func key(_ subject: UInt64, _ place: RefusalSource) -> UInt64 {
         (subject ^ place.number &* 0x9e37_79b9_7f4a_7c15) &* 1_099_511_628_211
     }
 }

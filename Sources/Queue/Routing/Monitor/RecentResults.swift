@@ -5,38 +5,38 @@ package import SMTP
 /// bounces while the upstream accepts nothing, and to describe its failures for `status`.
 package struct RecentResults: Sendable {
     /// The failures since the upstream last accepted a message.
-    package struct Run: Sendable {
+    package struct FailureStreak: Sendable {
         package var failures = 0
         package var lastReply: Reply?
-        /// The number of permanent rejections that no other upstream could confirm, and up to `unrelatedDomains` of their domains.
+        /// The number of permanent rejections that no other upstream could confirm, and up to `minimumDistinctDomains` of their domains.
         fileprivate var rejections = 0
         fileprivate var domains: Set<UInt64> = []
         /// The addresses that the unchecked rejections reported as unknown users.
         var unknownUsers: [Address] = []
-        /// The number of deferred first tries, and up to `unrelatedDomains` of their domains.
+        /// The number of deferred first tries, and up to `minimumDistinctDomains` of their domains.
         fileprivate var deferrals = 0
         fileprivate var deferredDomains: Set<UInt64> = []
     }
 
     /// After this many failures in a row, an upstream is refusing.
     static let refusalsInRow = 20
-    /// A bounce storm begins after `rejectionsInRow` consecutive unchecked rejections that span `unrelatedDomains` domains.
+    /// A bounce storm begins after `rejectionsInRow` consecutive unchecked rejections that span `minimumDistinctDomains` domains.
     private static let rejectionsInRow = 5
-    private static let unrelatedDomains = 3
+    private static let minimumDistinctDomains = 3
     /// The number of results remembered. A bounce storm also begins if more than half of them are unexplained rejections.
     private static let window = 100
     /// Results are forgotten after this long without any.
-    private static let memory = Duration.hours(1)
-    /// Thresholds for reporting failures in `status` (`isFailing`). The report ends at most `reportedFor` after the last failure.
+    private static let retention = Duration.hours(1)
+    /// Thresholds for reporting failures in `status` (`isFailing`). The report ends at most `failureReportPeriod` after the last failure.
     private static let failuresToReport = 3
     private static let shareToReport = 0.1
-    private static let reportedFor = Duration.minutes(5)
+    private static let failureReportPeriod = Duration.minutes(5)
 
-    package var run = Run()
+    package var failureStreak = FailureStreak()
     /// A bit is set for each unexplained rejection. The newest result is the lowest bit.
-    private var unexplained: UInt128 = 0
+    private var unexplainedRejectionBits: UInt128 = 0
     private var count = 0
-    private var last = Instant(nanoseconds: 0)
+    private var lastResultAt = Instant(nanoseconds: 0)
     private var lastDelivery: Instant?
     /// When a bounce storm last held mail.
     package var lastHold: Instant?
@@ -45,91 +45,96 @@ package struct RecentResults: Sendable {
     /// The fraction of transactions whose failure made their mail fail over or be deferred.
     package private(set) var rate = FailureRate(halfLife: .seconds(20))
     package private(set) var lastFailure: (reply: String, at: Instant, isLate: Bool)?
-    /// The last `unrelatedDomains` domains without a known provider that blocked the upstream.
+    /// The last `minimumDistinctDomains` domains without a known provider that blocked the upstream.
     private var blockedAt: [(domain: UInt64, at: Instant)] = []
 
     // MARK: Bounce storms
 
     /// Records a recipient's result. An unexplained one is a 5xx reply that does not clearly concern the recipient.
     mutating func add(isUnexplained: Bool, at now: Instant) {
-        if now - last > RecentResults.memory { (unexplained, count, run.rejections, run.domains) = (0, 0, 0, []) }
-        last = now
-        unexplained = (unexplained << 1 | (isUnexplained ? 1 : 0)) & (1 << RecentResults.window - 1)
+        if now - lastResultAt > RecentResults.retention {
+            (unexplainedRejectionBits, count, failureStreak.rejections, failureStreak.domains) = (0, 0, 0, [])
+        }
+        lastResultAt = now
+        unexplainedRejectionBits =
+            (unexplainedRejectionBits << 1 | (isUnexplained ? 1 : 0)) & (1 << RecentResults.window - 1)
         count = min(count + 1, RecentResults.window)
     }
 
     /// Records an unexplained rejection that no other upstream could check.
     mutating func recordUncheckedRejection(at domain: UInt64) {
-        run.rejections += 1
-        if run.domains.count < RecentResults.unrelatedDomains { run.domains.insert(domain) }
+        failureStreak.rejections += 1
+        if failureStreak.domains.count < RecentResults.minimumDistinctDomains { failureStreak.domains.insert(domain) }
     }
 
     /// Remembers an address that was rejected as unknown, so that its suppression can be withdrawn if a bounce storm follows.
     mutating func recordUnknownUser(_ address: Address) {
-        if run.unknownUsers.count < RecentResults.window { run.unknownUsers.append(address) }
+        if failureStreak.unknownUsers.count < RecentResults.window { failureStreak.unknownUsers.append(address) }
     }
 
     /// Whether the upstream permanently rejects an implausibly large share of mail. Rejected mail is then held, not bounced.
     package func isBounceStorm(at now: Instant) -> Bool {
-        now - last <= RecentResults.memory
-            && (unexplained.nonzeroBitCount > RecentResults.window / 2
-                || run.rejections >= RecentResults.rejectionsInRow
-                    && run.domains.count >= RecentResults.unrelatedDomains)
+        now - lastResultAt <= RecentResults.retention
+            && (unexplainedRejectionBits.nonzeroBitCount > RecentResults.window / 2
+                || failureStreak.rejections >= RecentResults.rejectionsInRow
+                    && failureStreak.domains.count >= RecentResults.minimumDistinctDomains)
     }
 
     /// A summary such as `71 of the last 100`.
-    package var words: String { "\(unexplained.nonzeroBitCount) of the last \(count)" }
+    package var rejectionSummary: String { "\(unexplainedRejectionBits.nonzeroBitCount) of the last \(count)" }
 
     // MARK: Transactions
 
     /// Returns true if this ends a run of deferrals.
-    mutating func delivered(at now: Instant) -> Bool {
-        let wasDeferring = defersEverything || run.deferrals >= RecentResults.rejectionsInRow
+    mutating func recordDelivery(at now: Instant) -> Bool {
+        let wasDeferring = defersEverything || failureStreak.deferrals >= RecentResults.rejectionsInRow
         lastDelivery = now
         // This delivery ends an outage, so stop reporting the outage's last failure.
         if isRefusing { lastFailure = nil }
-        if run.lastReply != nil || run.rejections > 0 { run = Run() }
+        if failureStreak.lastReply != nil || failureStreak.rejections > 0 { failureStreak = FailureStreak() }
         rate.add(isFailure: false, at: now)
         return wasDeferring
     }
 
-    mutating func deferred(at domain: UInt64) {
-        run.deferrals += 1
-        if !defersEverything { run.deferredDomains.insert(domain) }
+    mutating func recordDeferral(at domain: UInt64) {
+        failureStreak.deferrals += 1
+        if !defersEverything { failureStreak.deferredDomains.insert(domain) }
     }
 
     /// Whether a relay host has deferred mail to unrelated domains and accepted none since, so that the fault is its own.
-    package var defersEverything: Bool { run.deferredDomains.count >= RecentResults.unrelatedDomains }
+    package var defersEverything: Bool { failureStreak.deferredDomains.count >= RecentResults.minimumDistinctDomains }
 
     /// Returns true if unrelated domains have recently blocked the upstream.
     mutating func recordBlock(at domain: UInt64, _ now: Instant) -> Bool {
-        blockedAt.removeAll { $0.domain == domain || now - $0.at > RecentResults.reportedFor }
-        blockedAt = blockedAt.suffix(RecentResults.unrelatedDomains - 1) + [(domain, now)]
-        return blockedAt.count == RecentResults.unrelatedDomains
+        blockedAt.removeAll { $0.domain == domain || now - $0.at > RecentResults.failureReportPeriod }
+        blockedAt = blockedAt.suffix(RecentResults.minimumDistinctDomains - 1) + [(domain, now)]
+        return blockedAt.count == RecentResults.minimumDistinctDomains
     }
 
     /// Records a failure that made mail move to another upstream, or wait.
-    mutating func failed(_ reply: Reply, at now: Instant) {
+    mutating func recordFailure(_ reply: Reply, at now: Instant) {
         rate.add(isFailure: true, at: now)
         lastFailure = (String(reply.description.prefix(256)), now, false)
     }
 
     /// Records the failure of mail that has already counted as delivered.
-    mutating func failedLate(_ reply: Reply, at now: Instant) {
-        rate.revise(at: now)
+    mutating func recordLateFailure(_ reply: Reply, at now: Instant) {
+        rate.convertSuccessToFailure(at: now)
         lastFailure = (String(reply.description.prefix(256)), now, true)
     }
 
     package func hasDelivered(since then: Instant) -> Bool { lastDelivery.map { $0 > then } ?? false }
 
     /// Whether any result is recent enough to say how mail fares now.
-    package func isCurrent(at now: Instant) -> Bool { now - max(last, lastFailure?.at ?? last) < .seconds(50) }
+    package func isCurrent(at now: Instant) -> Bool {
+        now - max(lastResultAt, lastFailure?.at ?? lastResultAt) < .seconds(50)
+    }
 
-    var isRefusing: Bool { run.failures >= RecentResults.refusalsInRow }
+    var isRefusing: Bool { failureStreak.failures >= RecentResults.refusalsInRow }
 
     package func isFailing(at now: Instant) -> Bool {
-        guard let lastFailure, now - lastFailure.at < RecentResults.reportedFor else { return false }
-        return run.failures >= RecentResults.failuresToReport
+        guard let lastFailure, now - lastFailure.at < RecentResults.failureReportPeriod else { return false }
+        return failureStreak.failures >= RecentResults.failuresToReport
             || rate.share >= RecentResults.shareToReport
                 && rate.failures(at: now).rounded() >= Double(RecentResults.failuresToReport)
     }

@@ -16,7 +16,7 @@ package struct RejectedSenders: Sendable {
         package let objection: Objection
         package fileprivate(set) var count = 0
         package fileprivate(set) var reply = ""
-        fileprivate var last: Instant
+        fileprivate var lastRejectedAt: Instant
     }
 
     private struct Key: Hashable {
@@ -26,7 +26,7 @@ package struct RejectedSenders: Sendable {
 
     private static let rejectionsToReport = 3
     /// An entry ends this long after its last rejection.
-    private static let memory = Duration.minutes(10)
+    private static let retention = Duration.minutes(10)
     private static let limit = 256
 
     private var entries: [Key: Entry] = [:]
@@ -34,9 +34,9 @@ package struct RejectedSenders: Sendable {
     package private(set) var lastSender: UInt64?
 
     /// Most rejections first.
-    package func notable(at now: Instant) -> [Entry] {
+    package func reportableEntries(at now: Instant) -> [Entry] {
         entries.values.filter {
-            $0.count >= RejectedSenders.rejectionsToReport && now - $0.last < RejectedSenders.memory
+            $0.count >= RejectedSenders.rejectionsToReport && now - $0.lastRejectedAt < RejectedSenders.retention
         }
         .sorted { ($1.count, $0.name) < ($0.count, $1.name) }
     }
@@ -45,19 +45,19 @@ package struct RejectedSenders: Sendable {
         let key = Key(sender: sender, objection: objection)
         lastSender = sender
         if entries.count >= RejectedSenders.limit, entries[key] == nil {
-            entries = entries.filter { $0.value.count > 1 && now - $0.value.last < RejectedSenders.memory }
+            entries = entries.filter { $0.value.count > 1 && now - $0.value.lastRejectedAt < RejectedSenders.retention }
             guard entries.count < RejectedSenders.limit else { return }
         }
-        let known = entries[key].flatMap { now - $0.last < RejectedSenders.memory ? $0 : nil }
-        var entry = known ?? Entry(name: name, objection: objection, last: now)
+        let known = entries[key].flatMap { now - $0.lastRejectedAt < RejectedSenders.retention ? $0 : nil }
+        var entry = known ?? Entry(name: name, objection: objection, lastRejectedAt: now)
         entry.count += 1
         entry.reply = String(reply.description.prefix(256))
-        entry.last = now
+        entry.lastRejectedAt = now
         entries[key] = entry
     }
 
     /// The upstream has accepted the sender, though it may still object to some of its mail.
-    mutating func accepted(_ sender: UInt64) {
+    mutating func recordAccepted(_ sender: UInt64) {
         if !entries.isEmpty { entries[Key(sender: sender, objection: .sender)] = nil }
     }
 }

@@ -9,59 +9,70 @@ struct RejectionWatch: Sendable {
     private static let period = Duration.minutes(30)
     private static let maximumSenders = 256
     /// Rejections that are further apart are unrelated.
-    private static let episode = Duration.minutes(10)
+    private static let maximumRejectionGap = Duration.minutes(10)
     private static let rejectionsInRow = 5
 
-    private var accepted: Set<UInt64> = []
-    private var acceptedBefore: Set<UInt64> = []
+    private var acceptedSenders: Set<UInt64> = []
+    private var previouslyAcceptedSenders: Set<UInt64> = []
     private var periodBegan = Instant(nanoseconds: 0)
     private var lastSender: UInt64?
     /// When the last accepted transaction began.
     private var lastAccepted: Instant?
-    private var rejections: ClosedRange<Instant>?
+    private var rejectionPeriod: ClosedRange<Instant>?
     /// Since the last delivery: the rejections, and up to two of their senders that were accepted before.
-    private var run = 0
-    private var lost: [UInt64] = []
+    private var consecutiveRejectionCount = 0
+    private var newlyRejectedSenders: [UInt64] = []
 
-    mutating func accepted(from sender: UInt64, began: Instant) {
+    mutating func recordAccepted(from sender: UInt64, began: Instant) {
         expire(at: began)
         lastAccepted = began
-        if run > 0 { lost = [] }
-        run = 0
-        if sender != lastSender, accepted.count < RejectionWatch.maximumSenders { accepted.insert(sender) }
+        if consecutiveRejectionCount > 0 { newlyRejectedSenders = [] }
+        consecutiveRejectionCount = 0
+        if sender != lastSender, acceptedSenders.count < RejectionWatch.maximumSenders {
+            acceptedSenders.insert(sender)
+        }
         lastSender = sender
     }
 
-    mutating func rejected(from sender: UInt64, at now: Instant) {
+    mutating func recordRejected(from sender: UInt64, at now: Instant) {
         expire(at: now)
-        let first = rejections.flatMap { now - $0.upperBound < RejectionWatch.episode ? $0.lowerBound : nil }
-        rejections = min(first ?? now, now)...now
-        run += 1
-        if lost.count < 2, !lost.contains(sender), accepted.contains(sender) || acceptedBefore.contains(sender) {
-            lost.append(sender)
+        let first = rejectionPeriod.flatMap {
+            now - $0.upperBound < RejectionWatch.maximumRejectionGap ? $0.lowerBound : nil
+        }
+        rejectionPeriod = min(first ?? now, now)...now
+        consecutiveRejectionCount += 1
+        if newlyRejectedSenders.count < 2, !newlyRejectedSenders.contains(sender),
+            acceptedSenders.contains(sender) || previouslyAcceptedSenders.contains(sender)
+        {
+            newlyRejectedSenders.append(sender)
         }
     }
 
-    var knowsSenders: Bool { !accepted.isEmpty || !acceptedBefore.isEmpty }
+    var hasAcceptedSenders: Bool { !acceptedSenders.isEmpty || !previouslyAcceptedSenders.isEmpty }
 
     /// Whether the upstream is rejecting mail right now, while it delivers other mail.
     func isRejectingSome(at now: Instant) -> Bool {
-        rejections.map { now - $0.upperBound < RejectionWatch.episode } == true && deliversOtherMail(at: now)
+        rejectionPeriod.map { now - $0.upperBound < RejectionWatch.maximumRejectionGap } == true
+            && deliversOtherMail(at: now)
     }
 
     func deliversOtherMail(at now: Instant) -> Bool {
         guard let lastAccepted else { return false }
         // A delivery between rejections shows that the upstream tells messages apart, even those of one sender.
         let isFiltering =
-            rejections.map { $0.lowerBound < lastAccepted } == true && now - lastAccepted < RejectionWatch.episode
-        if lost.count == 2 { return isFiltering && run < RejectionWatch.rejectionsInRow }
-        return isFiltering || [accepted, acceptedBefore].joined().contains { !lost.contains($0) }
+            rejectionPeriod.map { $0.lowerBound < lastAccepted } == true
+            && now - lastAccepted < RejectionWatch.maximumRejectionGap
+        if newlyRejectedSenders.count == 2 {
+            return isFiltering && consecutiveRejectionCount < RejectionWatch.rejectionsInRow
+        }
+        return isFiltering
+            || [acceptedSenders, previouslyAcceptedSenders].joined().contains { !newlyRejectedSenders.contains($0) }
     }
 
     private mutating func expire(at now: Instant) {
         guard now - periodBegan >= RejectionWatch.period else { return }
-        acceptedBefore = now - periodBegan < RejectionWatch.period * 2 ? accepted : []
-        accepted = []
+        previouslyAcceptedSenders = now - periodBegan < RejectionWatch.period * 2 ? acceptedSenders : []
+        acceptedSenders = []
         lastSender = nil
         periodBegan = now
     }

@@ -3,7 +3,7 @@ package import Primitives
 /// How long an upstream's transactions take now, and how long they usually take.
 package struct ResponseTimes: Hashable, Sendable {
     /// An upstream is slow if it takes this many times as long as usual.
-    private static let factor = 4
+    private static let slownessFactor = 4
     /// Bounds on the threshold for `isSlow`: a time below this range never counts as slow, and a time above it always does.
     private static let slowRange = Duration.milliseconds(500)...Duration.seconds(2)
     /// `usual` follows a decrease at once, but an increase only with this half-life, so that an incident does not become the norm.
@@ -29,6 +29,6 @@ package struct ResponseTimes: Hashable, Sendable {
     /// - Parameter peers: The usual times of comparable upstreams, to detect that this upstream has been slow from the start.
     package func isSlow(among peers: [Duration]) -> Bool {
         guard let usual = usual.map({ peers.reduce($0, min) }) else { return false }
-        return recent > min(max(usual * Self.factor, Self.slowRange.lowerBound), Self.slowRange.upperBound)
+        return recent > min(max(usual * Self.slownessFactor, Self.slowRange.lowerBound), Self.slowRange.upperBound)
     }
 }

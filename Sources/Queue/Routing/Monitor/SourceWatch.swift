@@ -22,7 +22,7 @@ package struct SourceWatch: Sendable {
         case unreachable(Reply)
     }
 
-    package struct Figures: Sendable {
+    package struct AddressStatistics: Sendable {
         package var sent = 0
         package var deferred = 0
         package var failed = 0
@@ -38,31 +38,33 @@ package struct SourceWatch: Sendable {
         /// Whether the receiver said that it blocks the address.
         package var isExplicit = false
         /// The transactions that were refused, or that took another address or upstream.
-        package var affected = 0
-        fileprivate var last: Instant
+        package var affectedTransactionCount = 0
+        fileprivate var lastBlockedAt: Instant
     }
 
     /// A blocked address gets mail again after this time, which shows whether the block has ended.
-    package static let avoidance = Duration.minutes(10)
-    private static let memory = Duration.hours(1)
+    package static let avoidancePeriod = Duration.minutes(10)
+    private static let blockRetention = Duration.hours(1)
     private static let maximumReceivers = 1000
 
-    package private(set) var figures: [String: Figures] = [:]
+    package private(set) var statisticsByAddress: [String: AddressStatistics] = [:]
     private var blocks: [Receiver: [Block]] = [:]
 
     package func unblocked(_ addresses: [String], at receiver: Receiver, _ now: Instant) -> [String] {
-        let avoided = (blocks[receiver] ?? []).filter { $0.isExplicit && now - $0.last < Self.avoidance }
+        let avoided = (blocks[receiver] ?? []).filter { $0.isExplicit && now - $0.lastBlockedAt < Self.avoidancePeriod }
         return addresses.filter { address in !avoided.contains { $0.address == address } }
     }
 
     /// The recent blocks of an address, those that affected the most mail first.
     package func blocks(of address: String, at now: Instant) -> [Block] {
-        blocks.values.joined().filter { $0.address == address && now - $0.last < Self.memory }
-            .sorted { ($1.affected, $0.receiver.name) < ($0.affected, $1.receiver.name) }
+        blocks.values.joined().filter { $0.address == address && now - $0.lastBlockedAt < Self.blockRetention }
+            .sorted {
+                ($1.affectedTransactionCount, $0.receiver.name) < ($0.affectedTransactionCount, $1.receiver.name)
+            }
     }
 
     mutating func record(_ result: Result, of address: String, at receiver: Receiver, _ now: Instant) {
-        var own = figures[address] ?? Figures()
+        var own = statisticsByAddress[address] ?? AddressStatistics()
         switch result {
         case .replies(let sent, let deferred, let failed):
             own.sent += sent
@@ -72,41 +74,42 @@ package struct SourceWatch: Sendable {
             own.trust += (1 - own.trust) / 20
             let others = blocks[receiver]?.filter { $0.address != address } ?? []
             blocks[receiver] = others.isEmpty ? nil : others
-            diverted(from: receiver)
+            recordDiversion(from: receiver)
         case .blocked(let reply):
             own.trust -= own.trust / 20
             add(reply, isExplicit: true, address, receiver, now)
         case .unreachable(let reply): add(reply, isExplicit: false, address, receiver, now)
         }
-        figures[address] = own
+        statisticsByAddress[address] = own
     }
 
     /// Mail for this receiver has gone another way.
-    mutating func diverted(from receiver: Receiver) {
-        for index in blocks[receiver]?.indices ?? 0..<0 { blocks[receiver]?[index].affected += 1 }
+    mutating func recordDiversion(from receiver: Receiver) {
+        for index in blocks[receiver]?.indices ?? 0..<0 { blocks[receiver]?[index].affectedTransactionCount += 1 }
     }
 
     mutating func reset() {
         blocks = [:]
-        for address in figures.keys { figures[address]?.trust = 1 }
+        for address in statisticsByAddress.keys { statisticsByAddress[address]?.trust = 1 }
     }
 
     private mutating func add(_ reply: Reply, isExplicit: Bool, _ address: String, _ receiver: Receiver, _ now: Instant)
     {
         if blocks.count >= Self.maximumReceivers { keepLatestHalf() }
-        let recent = (blocks[receiver] ?? []).filter { now - $0.last < Self.memory }
+        let recent = (blocks[receiver] ?? []).filter { now - $0.lastBlockedAt < Self.blockRetention }
         var block =
-            recent.first { $0.address == address } ?? Block(address: address, receiver: receiver, since: now, last: now)
+            recent.first { $0.address == address }
+            ?? Block(address: address, receiver: receiver, since: now, lastBlockedAt: now)
         guard isExplicit || !block.isExplicit else { return }
         block.reply = reply.description.truncated(toBytes: 256)
         block.isExplicit = isExplicit
-        block.last = now
-        if isExplicit { block.affected += 1 }
+        block.lastBlockedAt = now
+        if isExplicit { block.affectedTransactionCount += 1 }
         blocks[receiver] = recent.filter { $0.address != address } + [block]
     }
 
     private mutating func keepLatestHalf() {
-        let times = blocks.values.compactMap { $0.last?.last }.sorted()
-        blocks = blocks.filter { $0.value.contains { $0.last > times[times.count / 2] } }
+        let times = blocks.values.compactMap { $0.last?.lastBlockedAt }.sorted()
+        blocks = blocks.filter { $0.value.contains { $0.lastBlockedAt > times[times.count / 2] } }
     }
 }

@@ -9,7 +9,7 @@ package struct UpstreamAverages: Hashable, Sendable {
     /// The failure rate also decays with time, so that a rarely used upstream is not judged by old failures.
     private static let failuresHalfLife = Duration.minutes(1)
     /// A failure rate up to this does not reduce the weight. A single outage raises the rate only to an eighth.
-    private static let ordinaryFailures = 0.25
+    private static let toleratedFailureRate = 0.25
 
     /// The time for the TCP and TLS handshakes; nil before the first connection.
     package private(set) var connect: Duration?
@@ -25,18 +25,18 @@ package struct UpstreamAverages: Hashable, Sendable {
 
     /// The health factor of the upstream's weight: 1, or the success rate if more than a quarter of the connections fail.
     package func factor(at now: Instant) -> Double {
-        guard failures > UpstreamAverages.ordinaryFailures else { return 1 }
+        guard failures > UpstreamAverages.toleratedFailureRate else { return 1 }
         let rate = failureRate(at: now)
-        return rate > UpstreamAverages.ordinaryFailures ? 1 - rate : 1
+        return rate > UpstreamAverages.toleratedFailureRate ? 1 - rate : 1
     }
 
-    mutating func connected(connect: Duration?, greeting: Duration?, at now: Instant) {
+    mutating func recordConnectionSuccess(connect: Duration?, greeting: Duration?, at now: Instant) {
         if let connect { self.connect = UpstreamAverages.average(self.connect, connect) }
         if let greeting { self.greeting = UpstreamAverages.average(self.greeting, greeting) }
         recordConnection(failed: 0, at: now)
     }
 
-    mutating func connectionFailed(at now: Instant) { recordConnection(failed: 1, at: now) }
+    mutating func recordConnectionFailure(at now: Instant) { recordConnection(failed: 1, at: now) }
 
     private mutating func recordConnection(failed: Double, at now: Instant) {
         let rate = failureRate(at: now)

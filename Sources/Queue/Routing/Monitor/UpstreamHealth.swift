@@ -26,12 +26,12 @@ package struct UpstreamHealth: Hashable, Sendable {
     }
 
     /// The time between probes after a rejected login. Each attempt may count towards locking the account.
-    private static let loginGap = Duration.minutes(1)
+    private static let loginRetryInterval = Duration.minutes(1)
     /// The longest backoff for an upstream that accepts connections, but fails again before it answers a transaction.
-    private static let longestWait = Duration.seconds(30)
+    private static let maximumBackoff = Duration.seconds(30)
 
-    /// After the upstream reports its connection limit, one more is allowed after `firstGrowth`, then one per `growthInterval`.
-    private static let firstGrowth = Duration.seconds(5)
+    /// After the upstream reports its connection limit, one more is allowed after `initialGrowthDelay`, then one per `growthInterval`.
+    private static let initialGrowthDelay = Duration.seconds(5)
     private static let growthInterval = Duration.seconds(1)
 
     private var maximumConnections: Int
@@ -41,7 +41,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// When the current series of failures began. Only an answered transaction ends the series, not a mere connection.
     private var failingSince: Instant?
     /// True if a connection succeeded after an outage, but no transaction has been answered yet.
-    private var isUntried = false
+    private var isRecoveryUnconfirmed = false
     /// How often, in the current series of failures, the upstream accepted a connection and then failed again.
     private var relapses = 0
     /// When the upstream last answered a transaction.
@@ -60,14 +60,14 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// No new connection is opened before this time, because the upstream refused a connection while others were working.
     package private(set) var holdOpeningUntil: Instant?
     /// When `allowedConnections` may grow next; nil unless a concurrency limit has reduced it.
-    private var nextGrowth: Instant?
+    private var nextConnectionIncreaseAt: Instant?
     package var isDisabled = false
     package var isRemoved = false
     package private(set) var averages = UpstreamAverages()
     /// When the last certificate that the upstream presented expires; nil if it presented none.
     package var certificateExpiry: WallTime?
     /// How long before the certificate expires to start warning about it.
-    package var certificateNotice = Duration.zero
+    package var certificateWarningPeriod = Duration.zero
     /// A description of the last connection's TLS. Empty for a plaintext connection, and before the first connection.
     package var tls = ""
     var probes: UpstreamProbes
@@ -83,10 +83,10 @@ package struct UpstreamHealth: Hashable, Sendable {
     package var isOff: Bool { isDisabled || isRemoved }
     package var isUsable: Bool { !isOff && condition == .up }
     package var isRamping: Bool { condition == .up && allowedConnections < maximumConnections }
-    package var isConcurrencyLimited: Bool { nextGrowth != nil }
+    package var isConcurrencyLimited: Bool { nextConnectionIncreaseAt != nil }
 
     package func isCertificateNearExpiry(at now: WallTime) -> Bool {
-        certificateExpiry.map { $0 - now < certificateNotice } ?? false
+        certificateExpiry.map { $0 - now < certificateWarningPeriod } ?? false
     }
 
     /// The health factor of the upstream's weight, up to 1 (see `UpstreamAverages`). It is 0 if the upstream is not
@@ -108,7 +108,7 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     private func workingPeers(at now: Instant) -> [String] {
         guard case .down(let since, _) = condition, loginRefusal == nil else { return [] }
-        return probes.working(since: since, at: now)
+        return probes.workingPeers(since: since, at: now)
     }
 
     mutating func change(maximumConnections new: Int) {
@@ -121,8 +121,10 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// Marks the upstream down because it is unreachable or rejects all clients. Returns the time until the next probe.
     /// `spread` is a random number from 0 to 1, for jitter.
-    package mutating func failed(_ reason: String, stage: Stage? = nil, spread: Double, at now: Instant) -> Duration {
-        if condition == .up, stage.map(\.isBeforeMail) ?? true { averages.connectionFailed(at: now) }
+    package mutating func recordFailure(_ reason: String, stage: Stage? = nil, spread: Double, at now: Instant)
+        -> Duration
+    {
+        if condition == .up, stage.map(\.isBeforeMail) ?? true { averages.recordConnectionFailure(at: now) }
         lastFailure = reason
         failingStage = stage
         // Failures before the next probe is due belong to the same round, and count once.
@@ -132,32 +134,33 @@ package struct UpstreamHealth: Hashable, Sendable {
         }
         // After this failure it is unknown whether the login would still be rejected.
         loginRefusal = nil
-        probes.gap = UpstreamProbes.shortGap
+        probes.probeInterval = UpstreamProbes.shortProbeInterval
         goDown(notBefore: relapseWait(spread: spread).map { now + $0 }, at: now)
-        return wait(at: now)
+        return timeUntilNextProbe(at: now)
     }
 
     /// Marks the upstream down because it rejected the login. That is a configuration error, which must not bounce any
     /// message. Returns the time until the next probe.
-    package mutating func loginRefused(_ reply: String, stage: Stage, at now: Instant) -> Duration {
+    package mutating func recordLoginRefusal(_ reply: String, stage: Stage, at now: Instant) -> Duration {
         lastFailure = reply
         failingStage = stage
         loginRefusal = reply
-        if case .down(_, let probe) = condition, now < probe, probes.gap >= UpstreamHealth.loginGap {
+        if case .down(_, let probe) = condition, now < probe, probes.probeInterval >= UpstreamHealth.loginRetryInterval
+        {
             return probe - now
         }
-        probes.gap = UpstreamHealth.loginGap
-        goDown(notBefore: now + UpstreamHealth.loginGap, at: now)
-        return wait(at: now)
+        probes.probeInterval = UpstreamHealth.loginRetryInterval
+        goDown(notBefore: now + UpstreamHealth.loginRetryInterval, at: now)
+        return timeUntilNextProbe(at: now)
     }
 
     /// The exponential backoff for an upstream that fails again before it answers a transaction; nil for other
     /// failures.
     private mutating func relapseWait(spread: Double) -> Duration? {
-        guard isUntried else { return nil }
-        isUntried = false
+        guard isRecoveryUnconfirmed else { return nil }
+        isRecoveryUnconfirmed = false
         relapses += 1
-        return min(.seconds(1 << min(relapses, 5)), UpstreamHealth.longestWait) * (0.8 + 0.4 * spread)
+        return min(.seconds(1 << min(relapses, 5)), UpstreamHealth.maximumBackoff) * (0.8 + 0.4 * spread)
     }
 
     private mutating func goDown(notBefore floor: Instant?, at now: Instant) {
@@ -166,25 +169,25 @@ package struct UpstreamHealth: Hashable, Sendable {
         if condition == .up {
             probes.outageBegan(at: now)
         } else if !probes.isProbing {
-            probes.last = now
+            probes.lastProbeAt = now
         }
         probes.isProbing = false
-        probes.earliest = floor
-        condition = .down(since: since, nextProbe: probes.next(at: now))
-        nextGrowth = nil
+        probes.earliestProbeAt = floor
+        condition = .down(since: since, nextProbe: probes.nextProbeTime(at: now))
+        nextConnectionIncreaseAt = nil
         allowedConnections = 1
         probes.hasChanged = true
     }
 
     /// The time until the next probe.
-    package func wait(at now: Instant) -> Duration {
+    package func timeUntilNextProbe(at now: Instant) -> Duration {
         guard case .down(_, let probe) = condition else { return .zero }
         return max(.zero, probe - now)
     }
 
     /// Handles a refused connection while `open` other connections work: lowers the limit to `open`, and opens no more for 5 s.
     package mutating func recordRefusalOfMore(than open: Int, at now: Instant) {
-        averages.connectionFailed(at: now)
+        averages.recordConnectionFailure(at: now)
         allowedConnections = max(1, open)
         holdOpeningUntil = now + .seconds(5)
     }
@@ -192,36 +195,38 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// Lowers the connection limit to `others`, the number of other connections open when the upstream reported its limit.
     package mutating func reachedConcurrencyLimit(others: Int, at now: Instant) {
         allowedConnections = max(1, min(allowedConnections, others))
-        nextGrowth = now + UpstreamHealth.firstGrowth
+        nextConnectionIncreaseAt = now + UpstreamHealth.initialGrowthDelay
     }
 
     /// Records a connection that became ready. `connect` is the time for TCP and TLS, `greeting` for the greeting and
     /// EHLO. Returns true if this ends an outage.
-    package mutating func connected(connect: Duration? = nil, greeting: Duration? = nil, at now: Instant) -> Bool {
-        averages.connected(connect: connect, greeting: greeting, at: now)
+    package mutating func recordConnection(connect: Duration? = nil, greeting: Duration? = nil, at now: Instant) -> Bool
+    {
+        averages.recordConnectionSuccess(connect: connect, greeting: greeting, at: now)
         lastContact = now
         guard condition != .up else { return false }
         comeUp()
-        isUntried = true
+        isRecoveryUnconfirmed = true
         return true
     }
 
     /// Records an answered transaction, and allows one more connection, so the limit doubles with each round of transactions.
     /// Returns true if this ends an outage, which can happen on a connection that was opened before the outage.
-    package mutating func answered(at now: Instant) -> Bool {
+    package mutating func recordAnswer(at now: Instant) -> Bool {
         lastAnswer = now
         lastContact = now
         relapses = 0
-        isUntried = false
+        isRecoveryUnconfirmed = false
         failingSince = nil
         loginRefusal = nil
         if condition != .up {
             comeUp()
             return true
         }
-        if let nextGrowth {
-            guard nextGrowth <= now else { return false }
-            self.nextGrowth = allowedConnections + 1 < maximumConnections ? now + UpstreamHealth.growthInterval : nil
+        if let nextConnectionIncreaseAt {
+            guard nextConnectionIncreaseAt <= now else { return false }
+            self.nextConnectionIncreaseAt =
+                allowedConnections + 1 < maximumConnections ? now + UpstreamHealth.growthInterval : nil
         }
         if allowedConnections < maximumConnections, !isRefusing { allowedConnections += 1 }
         return false
@@ -239,21 +244,21 @@ package struct UpstreamHealth: Hashable, Sendable {
     // MARK: Probes
 
     /// Records the start of a probe connection to an upstream that is down, and schedules the next probe.
-    package mutating func beganProbe(at now: Instant) {
+    package mutating func recordProbeStart(at now: Instant) {
         guard case .down(let since, _) = condition else { return }
-        probes.began(at: now)
-        condition = .down(since: since, nextProbe: probes.next(at: now))
+        probes.recordProbeStart(at: now)
+        condition = .down(since: since, nextProbe: probes.nextProbeTime(at: now))
     }
 
     /// Allows a probe or a new connection at once, at an operator's request.
     package mutating func probeNow(at now: Instant) {
         if case .down(let since, _) = condition {
             // Override both the order of turns and the wait after a rejected login.
-            probes.earliest = nil
-            probes.invited = now
+            probes.earliestProbeAt = nil
+            probes.outOfTurnProbeAt = now
             condition = .down(since: since, nextProbe: now)
         }
-        nextGrowth = nil
+        nextConnectionIncreaseAt = nil
         holdOpeningUntil = nil
     }
 
@@ -271,10 +276,10 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// The new value of the gossip record `health/UPSTREAM`; nil if no update is due. Call this at every heartbeat.
     package mutating func publish(at now: Instant) -> [UInt8]? {
         reschedule(at: now)
-        var view = UpstreamProbes.View(heard: now)
+        var view = UpstreamProbes.NodeReport(receivedAt: now)
         if case .down(let since, _) = condition { view.downSince = since }
         view.lastContact = lastContact
-        view.lastProbe = probes.last
+        view.lastProbe = probes.lastProbeAt
         view.stage = failingStage
         view.reason = lastFailure ?? ""
         return probes.publish(view, at: now)
@@ -286,36 +291,36 @@ package struct UpstreamHealth: Hashable, Sendable {
         reschedule(at: now)
         // A peer reached the upstream after this node's last failure, so probe out of turn, but at most once a second.
         guard case .down(let since, let probe) = condition, view.downSince == nil, loginRefusal == nil, relapses == 0,
-            let contact = view.lastContact, contact > probes.last ?? since
+            let contact = view.lastContact, contact > probes.lastProbeAt ?? since
         else { return }
-        probes.invited = max(now, (probes.last ?? since) + .seconds(1))
-        condition = .down(since: since, nextProbe: min(probe, probes.next(at: now)))
+        probes.outOfTurnProbeAt = max(now, (probes.lastProbeAt ?? since) + .seconds(1))
+        condition = .down(since: since, nextProbe: min(probe, probes.nextProbeTime(at: now)))
     }
 
     /// Whether a peer that cannot use the upstream has asked this node to publish each successful contact with it.
-    package var isWatched: Bool {
-        get { probes.isWatched }
-        set { probes.isWatched = newValue }
+    package var isWatchedByPeer: Bool {
+        get { probes.isWatchedByPeer }
+        set { probes.isWatchedByPeer = newValue }
     }
 
     /// When a peer last reported a response from the upstream; nil if the upstream is down there.
     package func lastContact(of node: String) -> Instant? {
-        probes.views[node].flatMap { $0.downSince == nil ? $0.lastContact : nil }
+        probes.peerReports[node].flatMap { $0.downSince == nil ? $0.lastContact : nil }
     }
 
     /// Sets the names of the live nodes, including this one.
-    package mutating func nodes(alive: [String]) { probes.alive = alive.sorted() }
+    package mutating func updateNodes(alive: [String]) { probes.alive = alive.sorted() }
 
     package mutating func forget(node: String) { probes.forget(node) }
 
     /// Each peer's latest report on the upstream, sorted by node name, for display.
     package func peers() -> [(node: String, isDown: Bool, reason: String)] {
-        probes.views.sorted { $0.key < $1.key }.map { ($0.key, $0.value.downSince != nil, $0.value.reason) }
+        probes.peerReports.sorted { $0.key < $1.key }.map { ($0.key, $0.value.downSince != nil, $0.value.reason) }
     }
 
     /// Recomputes the time of the next probe, because the order of turns may have changed.
     private mutating func reschedule(at now: Instant) {
         guard case .down(let since, let probe) = condition, probe > now else { return }
-        condition = .down(since: since, nextProbe: max(now, probes.next(at: now)))
+        condition = .down(since: since, nextProbe: max(now, probes.nextProbeTime(at: now)))
     }
 }

@@ -23,12 +23,12 @@ package struct UpstreamMonitor: Sendable {
     /// The recipients whose failure was recently reported, by upstream.
     var reportedRecipients = RecentRefusals()
     /// The upstreams that deliver to MX hosts.
-    package private(set) var direct: Router.Mask = 0
-    package private(set) var authoritative: Router.Mask = 0
+    package private(set) var directUpstreams: Router.Mask = 0
+    package private(set) var authoritativeUpstreams: Router.Mask = 0
     /// The upstreams that report on mail after accepting it.
-    private(set) var reporting: Router.Mask = 0
+    private(set) var reportingUpstreams: Router.Mask = 0
     /// The upstreams that some new mail avoids because their reports are overdue.
-    package internal(set) var silent: Router.Mask = 0
+    package internal(set) var silentUpstreams: Router.Mask = 0
     private(set) var targetDelay: Duration
     private let layout = AddressOnly()
 
@@ -58,9 +58,9 @@ package struct UpstreamMonitor: Sendable {
             health[index].isRemoved = removed.has(upstream: index)
             health[index].change(maximumConnections: upstreams[index].maximumConnections)
         }
-        direct = Router.Mask(upstreams.indices) { upstreams[$0].kind == .mx }
-        authoritative = Router.Mask(upstreams.indices) { upstreams[$0].isAuthoritative == true }
-        reporting = Router.Mask(upstreams.indices) { upstreams[$0].isConfirmed }
+        directUpstreams = Router.Mask(upstreams.indices) { upstreams[$0].kind == .mx }
+        authoritativeUpstreams = Router.Mask(upstreams.indices) { upstreams[$0].isAuthoritative == true }
+        reportingUpstreams = Router.Mask(upstreams.indices) { upstreams[$0].reportsDeliveryStatus }
     }
 
     mutating func change(settings: RoutingSettings) {

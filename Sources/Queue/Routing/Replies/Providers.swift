@@ -20,21 +20,21 @@ package struct Providers: Sendable {
     /// The limit on domains learned from MX hosts. Beyond it, a domain that was not looked up recently is evicted.
     package static let maximumLearntDomains = 100_000
     /// The longest provider name, in bytes.
-    static let maximumName = 64
+    static let maximumNameLength = 64
 
     private var names = ["other"]
     private var ids: [String: ProviderID] = ["other": .other]
     private let table: ProviderTable
 
-    private struct Learnt {
+    private struct LearntDomain {
         var domain: String
         var id: ProviderID
         /// The reference bit of the CLOCK eviction algorithm: whether the domain was looked up since `hand` last passed this entry.
         var isInUse: Bool
     }
 
-    private var learnt: [Learnt] = []
-    private var places: [String: Int] = [:]
+    private var learnt: [LearntDomain] = []
+    private var learntIndexByDomain: [String: Int] = [:]
     /// The hand of the clock algorithm: the next entry that may be evicted.
     private var evictionCursor = 0
 
@@ -58,28 +58,28 @@ package struct Providers: Sendable {
     /// used.
     package mutating func provider(of domain: String) -> ProviderID {
         if let id = table.provider(ofDomain: domain) { return id }
-        guard let place = places[domain] else { return .other }
+        guard let place = learntIndexByDomain[domain] else { return .other }
         learnt[place].isInUse = true
         return learnt[place].id
     }
 
     /// Like `provider(of:)`, but does not mark the domain as recently used.
-    package func known(_ domain: String) -> ProviderID {
-        table.provider(ofDomain: domain) ?? places[domain].map { learnt[$0].id } ?? .other
+    package func peekProvider(_ domain: String) -> ProviderID {
+        table.provider(ofDomain: domain) ?? learntIndexByDomain[domain].map { learnt[$0].id } ?? .other
     }
 
     /// Learns a domain's provider from its MX host. Domains listed in providers.tsv keep their provider.
     package mutating func learn(domain: String, mxHost: String) {
         let host = mxHost.lowercased()
         let id = table.provider(ofMailHost: host.hasSuffix(".") ? String(host.dropLast()) : host) ?? .other
-        if let place = places[domain] {
+        if let place = learntIndexByDomain[domain] {
             learnt[place].id = id
             return
         }
         guard id != .other, domain.utf8.count <= 255 else { return }
         guard learnt.count >= Self.maximumLearntDomains else {
-            places[domain] = learnt.count
-            learnt.append(Learnt(domain: domain, id: id, isInUse: false))
+            learntIndexByDomain[domain] = learnt.count
+            learnt.append(LearntDomain(domain: domain, id: id, isInUse: false))
             return
         }
         // The search ends after at most one revolution, because the hand clears each bit that it passes.
@@ -87,13 +87,13 @@ package struct Providers: Sendable {
             learnt[evictionCursor].isInUse = false
             evictionCursor = (evictionCursor + 1) % learnt.count
         }
-        places[learnt[evictionCursor].domain] = nil
-        places[domain] = evictionCursor
-        learnt[evictionCursor] = Learnt(domain: domain, id: id, isInUse: false)
+        learntIndexByDomain[learnt[evictionCursor].domain] = nil
+        learntIndexByDomain[domain] = evictionCursor
+        learnt[evictionCursor] = LearntDomain(domain: domain, id: id, isInUse: false)
         evictionCursor = (evictionCursor + 1) % learnt.count
     }
 
-    package var learntDomains: Int { learnt.count }
+    package var learntDomainCount: Int { learnt.count }
 
     /// The provider's name, such as `google`; `other` for an unknown number.
     package func name(_ id: ProviderID) -> String {
@@ -103,7 +103,7 @@ package struct Providers: Sendable {
     /// The name of the provider that has this name or hosts this domain; nil if there is none.
     package func name(for nameOrDomain: String) -> String? {
         if ids[nameOrDomain] != nil { return nameOrDomain }
-        let id = known(nameOrDomain)
+        let id = peekProvider(nameOrDomain)
         return id == .other ? nil : name(id)
     }
 
@@ -113,7 +113,7 @@ package struct Providers: Sendable {
 
     private static func id(named name: String, names: inout [String], ids: inout [String: ProviderID]) -> ProviderID {
         if let known = ids[name] { return known }
-        guard names.count < maximumProviders, !name.isEmpty, name.utf8.count <= maximumName else { return .other }
+        guard names.count < maximumProviders, !name.isEmpty, name.utf8.count <= maximumNameLength else { return .other }
         let id = ProviderID(number: UInt16(names.count))
         names.append(name)
         ids[name] = id
@@ -129,7 +129,7 @@ private struct ProviderTable: Sendable {
         /// Patterns like `*.google.com`, keyed by `google.com`.
         var suffixes: [String: ProviderID] = [:]
         /// Patterns with a wildcard in the middle, like `inbound-smtp.*.amazonaws.com`.
-        var inner: [(prefix: String, suffix: String, id: ProviderID)] = []
+        var infixWildcards: [(prefix: String, suffix: String, id: ProviderID)] = []
 
         func provider(of name: String) -> ProviderID? {
             if let id = exact[name] { return id }
@@ -140,7 +140,7 @@ private struct ProviderTable: Sendable {
                     if let id = suffixes[String(Substring(rest))] { return id }
                 }
             }
-            return inner.first { name.hasPrefix($0.prefix) && name.hasSuffix($0.suffix) }?.id
+            return infixWildcards.first { name.hasPrefix($0.prefix) && name.hasSuffix($0.suffix) }?.id
         }
     }
 
@@ -156,7 +156,7 @@ private struct ProviderTable: Sendable {
             patterns.suffixes[String(pattern.dropFirst(2))] = id
         } else if let star = pattern.firstIndex(of: "*") {
             let suffix = String(pattern[pattern.index(after: star)...])
-            patterns.inner.append((String(pattern[..<star]), suffix, id))
+            patterns.infixWildcards.append((String(pattern[..<star]), suffix, id))
         } else {
             patterns.exact[pattern] = id
         }

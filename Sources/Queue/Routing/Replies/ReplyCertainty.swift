@@ -14,7 +14,7 @@ extension Classification {
 
     /// Whether the status code (RFC 3463 §3.2, §3.3; RFC 7505 §4) or an unmistakable phrase confirms the class.
     func isConfirmed(by enhanced: EnhancedCode?, _ folded: [UInt8], at stage: ReplyStage?) -> Bool {
-        switch (against, enhanced?.subject, enhanced?.detail) {
+        switch (attribution, enhanced?.subject, enhanced?.detail) {
         case (.recipient, 1, 1), (.recipient, 1, 3), (.recipient, 1, 6), (.recipient, 1, 10), (.recipient, 2, 1),
             (.recipient, 2, 2), (.domain, 1, 1), (.domain, 1, 2), (.domain, 1, 10):
             true

@@ -33,7 +33,7 @@ package enum ReplyClass: String, CaseIterable, Hashable, Sendable {
 }
 
 /// What a failure is attributed to. This decides whether the mail is retried, rerouted or bounced.
-package enum Against: String, CaseIterable, Hashable, Sendable {
+package enum FailureAttribution: String, CaseIterable, Hashable, Sendable {
     case recipient
     /// The recipient's domain.
     case domain
@@ -58,7 +58,7 @@ package enum Against: String, CaseIterable, Hashable, Sendable {
     case nothing
 }
 
-extension Against {
+extension FailureAttribution {
     /// Whether the upstream refuses to let Baton send, regardless of the recipient.
     package var deniesAccess: Bool { self == .access || self == .account }
     /// The upstream asks for less traffic.
@@ -67,7 +67,7 @@ extension Against {
 
 extension ReplyClass {
     /// What a reply of this class is attributed to, unless its rule says otherwise.
-    package var defaultAgainst: Against {
+    package var defaultAttribution: FailureAttribution {
         switch self {
         case .acceptedWithWarning, .greylisted, .other: .nothing
         case .mailboxUnavailable, .badRecipient: .recipient
@@ -85,18 +85,18 @@ extension ReplyClass {
 
 package struct Classification: Hashable, Sendable {
     package var replyClass: ReplyClass
-    package var against: Against
+    package var attribution: FailureAttribution
     /// The reason, for the operator: the matching rule as `file:line: pattern`, or the words that overrode it.
     package var rule: String
     /// Whether more than general wording supports the class: a status code, a standard phrase, or a provider's or user's rule.
     package var isCertain = false
     /// Whether a reply of the class `content` calls the message spam, and does not merely cite a policy or a defect.
-    package var namesSpam = false
+    package var mentionsSpam = false
 
     /// Whether the reply is consistent with a nonexistent address. False if the upstream, sender or message was blocked, the
     /// mailbox is full, or the recipient blocks the mail. Some providers wrongly report those cases as hard bounces.
     package func allowsHardBounce(status: EnhancedCode?) -> Bool {
         // From X.3 on, a status concerns the system, routing, protocol, content or policy (RFC 3463 §3).
-        replyClass == .badRecipient || replyClass == .badDomain || against == .nothing && (status?.subject ?? 0) < 3
+        replyClass == .badRecipient || replyClass == .badDomain || attribution == .nothing && (status?.subject ?? 0) < 3
     }
 }

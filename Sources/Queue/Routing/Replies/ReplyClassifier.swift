@@ -34,31 +34,31 @@ package struct ReplyClassifier: Sendable {
     /// Creates a classifier from rule files in order of precedence; the last file counts as built-in. Any file can
     /// extend a list. If `words` is empty, the rules alone decide.
     init(files: [(text: String, name: String)], words: String = "") throws(ReplyRuleError) {
-        var reading = ReplyRuleReading()
+        var reading = ReplyRuleParser()
         for file in files.reversed() { try reading.readLists(file.text, named: file.name) }
         for (index, file) in files.enumerated() {
             try reading.readRules(file.text, named: file.name, areBuiltIn: index == files.count - 1)
         }
-        evidence = reading.evidence(words)
+        evidence = reading.parseWordWeights(words)
         vocabulary = reading.vocabulary
         lists = reading.lists
         spamLists = ["@spam", "@virus", "@link", "@linklist"].compactMap { reading.listSymbols[$0] }
         rules = reading.rules
         rulesOfSymbol = []
         rulesWithoutPattern = []
-        index()
+        buildRuleIndex()
     }
 
     /// A copy without the provider-specific rules.
     package var generalRulesOnly: ReplyClassifier {
         var general = self
         general.rules.removeAll { $0.conditions.isProviderSpecific }
-        general.index()
+        general.buildRuleIndex()
         return general
     }
 
     /// Indexes each rule under the symbols of its rarest element.
-    private mutating func index() {
+    private mutating func buildRuleIndex() {
         var uses = Array(repeating: 0, count: vocabulary.count)
         let elements = rules.map { rule in
             rule.terms.flatMap(\.elements).compactMap { element in
@@ -103,27 +103,29 @@ package struct ReplyClassifier: Sendable {
     ) -> Classification {
         let folded = ReplyWords.fold(text)
         let enhanced = enhanced ?? Self.enhancedCode(within: folded)
-        let text = self.text(folded, code, enhanced, stage)
+        let text = self.tokenizedText(folded, code, enhanced, stage)
         let rule = firstRule(text, code, enhanced, stage, provider)
         var answer =
-            rule.map { Classification(replyClass: $0.replyClass, against: $0.against, rule: $0.name) }
-            ?? Classification(replyClass: .other, against: .nothing, rule: "no rule matches")
+            rule.map { Classification(replyClass: $0.replyClass, attribution: $0.attribution, rule: $0.name) }
+            ?? Classification(replyClass: .other, attribution: .nothing, rule: "no rule matches")
         // Word weights never override the result for a 2xx or 3xx reply.
         let isFinal = rule?.isFinal == true
         if !isFinal, !(200..<400).contains(code ?? 0) { answer = evidence.overriding(to: answer, text) ?? answer }
         answer.isCertain = isFinal || answer.isConfirmed(by: enhanced, folded, at: stage)
-        answer.namesSpam = answer.replyClass == .content && (isFinal || text.has(anyOf: spamLists))
+        answer.mentionsSpam = answer.replyClass == .content && (isFinal || text.has(anyOf: spamLists))
         return answer
     }
 
     /// The tokenized reply as the classifier sees it, for training the word weights.
-    func text(code: Int?, enhanced: String, text: String, stage: String?) -> ReplyText {
-        self.text(
+    func tokenizedText(code: Int?, enhanced: String, text: String, stage: String?) -> ReplyText {
+        self.tokenizedText(
             ReplyWords.fold(text.utf8), code, EnhancedCode(leading: Array(enhanced.utf8)),
             stage.flatMap { ReplyStage(rawValue: $0) })
     }
 
-    private func text(_ folded: [UInt8], _ code: Int?, _ enhanced: EnhancedCode?, _ stage: ReplyStage?) -> ReplyText {
+    private func tokenizedText(_ folded: [UInt8], _ code: Int?, _ enhanced: EnhancedCode?, _ stage: ReplyStage?)
+        -> ReplyText
+    {
         var text = ReplyText(folded, vocabulary, lists)
         if let code { text.addFeature("code=\(code)") }
         if let enhanced { text.addFeature("enhanced=\(enhanced.subject).\(enhanced.detail)") }
@@ -142,7 +144,8 @@ package struct ReplyClassifier: Sendable {
             last = index
             // Indexing in place avoids copying the rule, which would retain and release a dozen references.
             if rules[Int(index)].matches(text),
-                rules[Int(index)].conditions.hold(code: code, enhanced: enhanced, stage: stage, provider: provider)
+                rules[Int(index)].conditions.areSatisfied(
+                    code: code, enhanced: enhanced, stage: stage, provider: provider)
             {
                 return rules[Int(index)]
             }

@@ -47,23 +47,23 @@ struct ReplyEvidence: Sendable {
 
     /// To override a rule, another class must be more probable than the rule's class by this margin, because the rules proved right
     /// more often than the word weights alone.
-    private static let margin: Float = 0.4
+    private static let overrideMargin: Float = 0.4
 
     /// Returns a classification that overrides the rule's `answer`, if the words clearly favour another class.
     func overriding(to answer: Classification, _ text: ReplyText) -> Classification? {
         guard !weights.isEmpty, let ruled = Self.classes.firstIndex(of: answer.replyClass) else { return nil }
         let likely = probabilities(text)
         guard let best = Self.classes.indices.max(by: { likely[$0] < likely[$1] }),
-            likely[best] > likely[ruled] + Self.margin
+            likely[best] > likely[ruled] + Self.overrideMargin
         else { return nil }
         let found = Self.classes[best]
         return Classification(
-            replyClass: found, against: found.defaultAgainst,
-            rule: "reply-words.tsv: " + words(in: text, for: best, ratherThan: ruled))
+            replyClass: found, attribution: found.defaultAttribution,
+            rule: "reply-words.tsv: " + strongestWords(in: text, for: best, ratherThan: ruled))
     }
 
     /// The three words that most favour class `one` over class `other`.
-    private func words(in text: ReplyText, for one: Int, ratherThan other: Int) -> String {
+    private func strongestWords(in text: ReplyText, for one: Int, ratherThan other: Int) -> String {
         var found: [(weight: Float, name: String)] = []
         text.eachSymbol { symbol in
             let weights = self[symbol]

@@ -3,7 +3,7 @@ internal import SMTP
 /// A classification rule. A reply gets the rule's class if the conditions hold and the patterns match.
 struct ReplyRule: Sendable {
     var replyClass: ReplyClass
-    var against: Against
+    var attribution: FailureAttribution
     var conditions = ReplyConditions()
     /// Patterns that must all occur, in any order. If there are none, the conditions alone decide.
     var terms: [ReplyPattern] = []
@@ -81,7 +81,7 @@ struct ReplyConditions: Sendable {
     var providersAreExcluded = false
     /// The provider whose wording the pattern was written for. It does not restrict matching, but marks the rule as
     /// provider-specific.
-    var wording: String?
+    var wordingProvider: String?
 
     /// A pattern for enhanced status codes. A nil part matches any number; `isNone` matches a reply without such a
     /// code.
@@ -99,9 +99,9 @@ struct ReplyConditions: Sendable {
     }
 
     /// Whether the rule applies only to named providers, or was written for one provider's wording.
-    var isProviderSpecific: Bool { wording != nil || !providers.isEmpty && !providersAreExcluded }
+    var isProviderSpecific: Bool { wordingProvider != nil || !providers.isEmpty && !providersAreExcluded }
 
-    func hold(code: Int?, enhanced code3463: EnhancedCode?, stage: ReplyStage?, provider: String?) -> Bool {
+    func areSatisfied(code: Int?, enhanced code3463: EnhancedCode?, stage: ReplyStage?, provider: String?) -> Bool {
         if !codes.isEmpty, code.map({ code in codes.contains { $0.contains(code) } }) ?? false == codesAreExcluded {
             return false
         }

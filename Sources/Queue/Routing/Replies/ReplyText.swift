@@ -13,32 +13,32 @@ struct ReplyText: ReplyWordSink {
     private let lists: ReplyLists
     private(set) var entries: [Entry] = []
     /// For each position, the index of its first element in `entries`.
-    private var starts: [Int32] = []
+    private var firstEntryIndices: [Int32] = []
     /// A bit set of the symbols that occur in the text.
-    private var present: [UInt64]
+    private var symbolBitSet: [UInt64]
 
     init(_ folded: [UInt8], _ vocabulary: ReplyVocabulary, _ lists: ReplyLists) {
         self.vocabulary = vocabulary
         self.lists = lists
-        present = Array(repeating: 0, count: vocabulary.count / 64 + 1)
+        symbolBitSet = Array(repeating: 0, count: vocabulary.count / 64 + 1)
         entries.reserveCapacity(96)
-        starts.reserveCapacity(64)
-        ReplyWords.cut(folded, into: &self)
+        firstEntryIndices.reserveCapacity(64)
+        ReplyWords.tokenize(folded, into: &self)
         addPhrases()
     }
 
-    var isFull: Bool { starts.count >= Self.maximumPositions }
+    var isFull: Bool { firstEntryIndices.count >= Self.maximumPositions }
 
-    var count: Int { starts.count }
+    var count: Int { firstEntryIndices.count }
 
     func has(anyOf symbols: [ReplyVocabulary.Symbol]) -> Bool {
-        for symbol in symbols where present[Int(symbol >> 6)] & (1 << UInt64(symbol & 63)) != 0 { return true }
+        for symbol in symbols where symbolBitSet[Int(symbol >> 6)] & (1 << UInt64(symbol & 63)) != 0 { return true }
         return false
     }
 
     /// Calls `body` once for each distinct symbol in the text.
     func eachSymbol(_ body: (ReplyVocabulary.Symbol) -> Void) {
-        for (index, word) in present.enumerated() {
+        for (index, word) in symbolBitSet.enumerated() {
             var rest = word
             while rest != 0 {
                 body(ReplyVocabulary.Symbol(index << 6 + rest.trailingZeroBitCount))
@@ -48,17 +48,20 @@ struct ReplyText: ReplyWordSink {
     }
 
     func entries(at position: Int) -> ArraySlice<Entry> {
-        entries[Int(starts[position])..<(position + 1 < starts.count ? Int(starts[position + 1]) : entries.count)]
+        entries[
+            Int(
+                firstEntryIndices[position])..<(position + 1 < firstEntryIndices.count
+                ? Int(firstEntryIndices[position + 1]) : entries.count)]
     }
 
-    mutating func word(_ bytes: ArraySlice<UInt8>) {
+    mutating func addWord(_ bytes: ArraySlice<UInt8>) {
         let start = entries.count
         vocabulary.lookUp(bytes, inURL: false) { append($0) }
         if let last = entries.last, entries.count > start, last.symbol == ReplyVocabulary.stopWord {
             entries.removeSubrange(start...)
             return
         }
-        starts.append(Int32(start))
+        firstEntryIndices.append(Int32(start))
     }
 
     /// Adds a feature such as `code=550` or `stage=rcpt`. It counts as a word of the reply, but has no position.
@@ -66,18 +69,18 @@ struct ReplyText: ReplyWordSink {
         vocabulary.lookUp(Array(feature.utf8)[...], inURL: false) { mark($0) }
     }
 
-    mutating func placeholder(_ name: StaticString) {
-        starts.append(Int32(entries.count))
+    mutating func addPlaceholder(_ name: StaticString) {
+        firstEntryIndices.append(Int32(entries.count))
         if let symbol = vocabulary.placeholder(name) { append(symbol) }
     }
 
-    mutating func hostPart(_ bytes: ArraySlice<UInt8>) {
+    mutating func addHostLabel(_ bytes: ArraySlice<UInt8>) {
         // Host labels match only `/word` patterns, as in URLs: a host named "relay" or "block" says nothing about the
         // cause.
         vocabulary.lookUp(bytes, inURL: true) { append($0) }
     }
 
-    mutating func urlPart(_ bytes: ArraySlice<UInt8>) {
+    mutating func addURLWord(_ bytes: ArraySlice<UInt8>) {
         vocabulary.lookUp(bytes, inURL: true) { append($0) }
     }
 
@@ -91,7 +94,7 @@ struct ReplyText: ReplyWordSink {
     }
 
     private mutating func mark(_ symbol: ReplyVocabulary.Symbol) {
-        present[Int(symbol >> 6)] |= 1 << UInt64(symbol & 63)
+        symbolBitSet[Int(symbol >> 6)] |= 1 << UInt64(symbol & 63)
     }
 
     /// Adds an entry for each multi-word list phrase in the text, so that phrases are searched once for all rules.
@@ -117,7 +120,7 @@ struct ReplyText: ReplyWordSink {
         var next = 0
         for position in 0..<count {
             let old = entries(at: position)
-            starts[position] = Int32(merged.count)
+            firstEntryIndices[position] = Int32(merged.count)
             merged += old
             while next < found.count, found[next].position == position {
                 merged.append(found[next].entry)
@@ -137,11 +140,11 @@ struct ReplyLists: Sendable {
         var rest: [[ReplyVocabulary.Symbol]]
     }
 
-    private var ofWord: [[ReplyVocabulary.Symbol]] = []
+    private var listsByWord: [[ReplyVocabulary.Symbol]] = []
     private var phrases: [[Phrase]] = []
 
     func listsOfWord(_ symbol: ReplyVocabulary.Symbol) -> [ReplyVocabulary.Symbol] {
-        Int(symbol) < ofWord.count ? ofWord[Int(symbol)] : []
+        Int(symbol) < listsByWord.count ? listsByWord[Int(symbol)] : []
     }
 
     func phrases(startingWith symbol: ReplyVocabulary.Symbol) -> [Phrase] {
@@ -152,10 +155,10 @@ struct ReplyLists: Sendable {
     mutating func add(_ elements: [[ReplyVocabulary.Symbol]], to list: ReplyVocabulary.Symbol) {
         for first in elements.first ?? [] {
             let needed = Int(first) + 1
-            while ofWord.count < needed { ofWord.append([]) }
+            while listsByWord.count < needed { listsByWord.append([]) }
             while phrases.count < needed { phrases.append([]) }
             if elements.count == 1 {
-                if !ofWord[Int(first)].contains(list) { ofWord[Int(first)].append(list) }
+                if !listsByWord[Int(first)].contains(list) { listsByWord[Int(first)].append(list) }
             } else {
                 phrases[Int(first)].append(Phrase(list: list, rest: Array(elements.dropFirst())))
             }

@@ -74,15 +74,15 @@ struct ReplyVocabulary: Sendable {
         if edgeCount * 2 >= edges.count {
             let old = edges
             edges = Array(repeating: 0, count: old.count * 2)
-            for edge in old where edge != 0 { place(edge) }
+            for edge in old where edge != 0 { insertEdge(edge) }
         }
         nodes.append((nil, nil))
         edgeCount += 1
-        place((UInt64(node) << 8 | UInt64(byte)) << 32 | UInt64(nodes.count - 1))
+        insertEdge((UInt64(node) << 8 | UInt64(byte)) << 32 | UInt64(nodes.count - 1))
         return nodes.count - 1
     }
 
-    private mutating func place(_ edge: UInt64) {
+    private mutating func insertEdge(_ edge: UInt64) {
         let mask = edges.count - 1
         var slot = Int(truncatingIfNeeded: ((edge >> 32) &* 0x9e37_79b9_7f4a_7c15) >> 40) & mask
         while edges[slot] != 0 { slot = (slot + 1) & mask }

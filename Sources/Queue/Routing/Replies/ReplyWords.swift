@@ -1,21 +1,21 @@
-/// Receives the tokens of a reply from `ReplyWords.cut`, in lower case and without accents. Each word, address, IP
+/// Receives the tokens of a reply from `ReplyWords.tokenize`, in lower case and without accents. Each word, address, IP
 /// address, host name or URL occupies one position, as reply-rules.tsv describes.
 protocol ReplyWordSink {
     /// Receives a word, which starts a new position.
-    mutating func word(_ bytes: ArraySlice<UInt8>)
+    mutating func addWord(_ bytes: ArraySlice<UInt8>)
     /// Receives `<address>`, `<ip>`, `<host>` or `<url>`, which starts a new position.
-    mutating func placeholder(_ name: StaticString)
+    mutating func addPlaceholder(_ name: StaticString)
     /// Receives a label of the host name at the current position.
-    mutating func hostPart(_ bytes: ArraySlice<UInt8>)
+    mutating func addHostLabel(_ bytes: ArraySlice<UInt8>)
     /// Receives a word within the URL at the current position.
-    mutating func urlPart(_ bytes: ArraySlice<UInt8>)
+    mutating func addURLWord(_ bytes: ArraySlice<UInt8>)
     /// True when the tokenizer should stop.
     var isFull: Bool { get }
 }
 
 enum ReplyWords {
     /// Tokenizes a text that `fold` has normalized.
-    static func cut(_ text: [UInt8], into sink: inout some ReplyWordSink) {
+    static func tokenize(_ text: [UInt8], into sink: inout some ReplyWordSink) {
         var index = 0
         while index < text.count, !sink.isFull {
             guard text[index] > 0x20 else {
@@ -24,18 +24,18 @@ enum ReplyWords {
             }
             var end = index + 1
             while end < text.count, text[end] > 0x20 { end += 1 }
-            cutChunk(text, index, end, into: &sink)
+            tokenizeChunk(text, index, end, into: &sink)
             index = end
         }
     }
 
     /// Tokenizes a run of text without white space: plain words, URLs and addresses.
-    private static func cutChunk(_ text: [UInt8], _ start: Int, _ end: Int, into sink: inout some ReplyWordSink) {
+    private static func tokenizeChunk(_ text: [UInt8], _ start: Int, _ end: Int, into sink: inout some ReplyWordSink) {
         if let url = urlRange(text, start, end) {
-            cutPlain(text, start, url.lowerBound, into: &sink)
-            sink.placeholder("<url>")
-            eachRun(text, url.lowerBound, url.upperBound) { sink.urlPart($0) }
-            return cutChunk(text, url.upperBound, end, into: &sink)
+            tokenizePlainText(text, start, url.lowerBound, into: &sink)
+            sink.addPlaceholder("<url>")
+            forEachAlphanumericRun(text, url.lowerBound, url.upperBound) { sink.addURLWord($0) }
+            return tokenizeChunk(text, url.upperBound, end, into: &sink)
         }
         var from = start
         var at = start
@@ -53,13 +53,13 @@ enum ReplyWords {
                 high += 1
             }
             if low < at, high > at + 1 {
-                cutPlain(text, from, low, into: &sink)
-                sink.placeholder("<address>")
+                tokenizePlainText(text, from, low, into: &sink)
+                sink.addPlaceholder("<address>")
                 from = high
             }
             at = high
         }
-        cutPlain(text, from, end, into: &sink)
+        tokenizePlainText(text, from, end, into: &sink)
     }
 
     /// Finds the first URL (`https://…`, `www.…` or `host.name/…`). It ends at a bracket, quote, comma or semicolon.
@@ -88,31 +88,33 @@ enum ReplyWords {
         }
         guard let low else { return nil }
         var high = low
-        while high < end, !closing.contains(text[high]) { high += 1 }
+        while high < end, !urlTerminators.contains(text[high]) { high += 1 }
         return low..<high
     }
 
-    private static let closing = Array("<>()[]\"'`{};,".utf8)
+    private static let urlTerminators = Array("<>()[]\"'`{};,".utf8)
 
-    private static func cutPlain(_ text: [UInt8], _ start: Int, _ end: Int, into sink: inout some ReplyWordSink) {
+    private static func tokenizePlainText(
+        _ text: [UInt8], _ start: Int, _ end: Int, into sink: inout some ReplyWordSink
+    ) {
         var index = start
         while index < end {
             guard isAlphanumeric(text[index]) else {
                 index += 1
                 continue
             }
-            if let after = ipAddress(text, index, end) {
-                sink.placeholder("<ip>")
+            if let after = endOfIPAddress(text, index, end) {
+                sink.addPlaceholder("<ip>")
                 index = after
-            } else if isDigit(text[index]), let after = dottedNumber(text, index, end) {
-                sink.word(text[index..<after])
+            } else if isDigit(text[index]), let after = endOfDottedNumber(text, index, end) {
+                sink.addWord(text[index..<after])
                 index = after
-            } else if let after = hostName(text, index, end) {
-                sink.placeholder("<host>")
-                eachRun(text, index, after) { sink.hostPart($0) }
+            } else if let after = endOfHostName(text, index, end) {
+                sink.addPlaceholder("<host>")
+                forEachAlphanumericRun(text, index, after) { sink.addHostLabel($0) }
                 index = after
             } else {
-                index = cutWord(text, index, end, into: &sink)
+                index = tokenizeWord(text, index, end, into: &sink)
             }
         }
     }
@@ -120,32 +122,34 @@ enum ReplyWords {
     /// Emits one word and returns its end. Joins the parts around an apostrophe (`doesn't` becomes `doesnt`), or a
     /// hyphen that follows one letter (`e-mail` becomes `email`). Each Chinese, Japanese or Korean character is a
     /// separate word.
-    private static func cutWord(_ text: [UInt8], _ start: Int, _ end: Int, into sink: inout some ReplyWordSink) -> Int {
+    private static func tokenizeWord(_ text: [UInt8], _ start: Int, _ end: Int, into sink: inout some ReplyWordSink)
+        -> Int
+    {
         if isIdeographLead(text[start]) {
             let after = min(start + 3, end)
-            sink.word(text[start..<after])
+            sink.addWord(text[start..<after])
             return after
         }
         var index = start
         while index < end, isAlphanumeric(text[index]), !isIdeographLead(text[index]) { index += 1 }
         guard index + 1 < end, isLetter(text[index + 1]) else {
-            sink.word(text[start..<index])
+            sink.addWord(text[start..<index])
             return index
         }
         let isJoined = text[index] == 0x2d && index == start + 1 || text[index] == 0x27 && index > start + 1
         guard isJoined else {
-            sink.word(text[start..<index])
+            sink.addWord(text[start..<index])
             return index
         }
         var after = index + 1
         while after < end, isAlphanumeric(text[after]) { after += 1 }
-        sink.word((text[start..<index] + text[(index + 1)..<after])[...])
+        sink.addWord((text[start..<index] + text[(index + 1)..<after])[...])
         return after
     }
 
     /// The end of the IP address at `start`, if there is one: four dotted numbers, or hexadecimal digits with seven
     /// colons or `::`.
-    private static func ipAddress(_ text: [UInt8], _ start: Int, _ end: Int) -> Int? {
+    private static func endOfIPAddress(_ text: [UInt8], _ start: Int, _ end: Int) -> Int? {
         var index = start
         var dots = 0
         var colons = 0
@@ -168,7 +172,7 @@ enum ReplyWords {
     }
 
     /// The end of the number at `start`, such as `5.7.1` or `550`; nil if a letter follows it.
-    private static func dottedNumber(_ text: [UInt8], _ start: Int, _ end: Int) -> Int? {
+    private static func endOfDottedNumber(_ text: [UInt8], _ start: Int, _ end: Int) -> Int? {
         var index = start
         while index < end {
             if isDigit(text[index]) || text[index] == 0x2e && index + 1 < end && isDigit(text[index + 1]) {
@@ -180,7 +184,7 @@ enum ReplyWords {
         return index
     }
 
-    private static func hostName(_ text: [UInt8], _ start: Int, _ end: Int) -> Int? {
+    private static func endOfHostName(_ text: [UInt8], _ start: Int, _ end: Int) -> Int? {
         var index = start
         var dots = 0
         while index < end, isHostByte(text[index]) {
@@ -194,7 +198,9 @@ enum ReplyWords {
     }
 
     /// Calls `body` for each run of letters and digits.
-    private static func eachRun(_ text: [UInt8], _ start: Int, _ end: Int, _ body: (ArraySlice<UInt8>) -> Void) {
+    private static func forEachAlphanumericRun(
+        _ text: [UInt8], _ start: Int, _ end: Int, _ body: (ArraySlice<UInt8>) -> Void
+    ) {
         var index = start
         while index < end {
             let low = index
@@ -235,14 +241,14 @@ extension ReplyWords {
                 continue
             }
             guard byte >= 0xc0, let second = next, second & 0xc0 == 0x80 else {
-                if byte >= 0xc0 { folded.append(contentsOf: latin(byte)) }
+                if byte >= 0xc0 { folded.append(contentsOf: unaccentedLatin1(byte)) }
                 continue
             }
             next = rest.next()
             switch (byte, second) {
             case (0xc2, _): folded.append(0x20)
-            case (0xc3, _): folded.append(contentsOf: latin(second | 0x40))
-            case (0xc4, _), (0xc5, _): folded.append(contentsOf: extendedLatin(byte, second))
+            case (0xc3, _): folded.append(contentsOf: unaccentedLatin1(second | 0x40))
+            case (0xc4, _), (0xc5, _): folded.append(contentsOf: unaccentedExtendedLatin(byte, second))
             case (0xd0, 0x90...0x9f): folded += [0xd0, second + 0x20]
             case (0xd0, 0xa0...0xaf): folded += [0xd1, second - 0x20]
             case (0xe2, 0x80):
@@ -265,12 +271,12 @@ extension ReplyWords {
     }
 
     /// The unaccented letter for a Latin-1 character of 0xC0 or above.
-    private static func latin(_ character: UInt8) -> CollectionOfOne<UInt8> {
+    private static func unaccentedLatin1(_ character: UInt8) -> CollectionOfOne<UInt8> {
         CollectionOfOne(character >= 0xc0 ? latinLetters[Int(character - 0xc0)] : 0x20)
     }
 
     /// The unaccented letter for U+0100 to U+017F, which Polish, Czech, Turkish and other languages use.
-    private static func extendedLatin(_ lead: UInt8, _ second: UInt8) -> CollectionOfOne<UInt8> {
+    private static func unaccentedExtendedLatin(_ lead: UInt8, _ second: UInt8) -> CollectionOfOne<UInt8> {
         CollectionOfOne(extendedLetters[Int(lead - 0xc4) * 64 + Int(second & 0x3f)])
     }
 

@@ -9,19 +9,19 @@ internal import Primitives
 ///
 /// Each transition increments the *term*, a version number. When states differ, the higher term wins, and within a term the more
 /// cautious state wins, so the nodes converge. Each node counts the results of the current term, and the sum over all nodes decides
-/// the next transition. Entering `returning` resets the reputation counts (`restart`), so that refusals during the block do not
+/// the next transition. Entering `returning` resets the reputation counts (`countsResetTerm`), so that refusals during the block do not
 /// keep the share low.
 struct Block: Hashable, Sendable {
     enum Phase: UInt8, Hashable, Sendable { case open, returning, blocked }
 
     /// A node's own result counts within the current term.
-    struct Step: Hashable, Sendable {
+    struct StepCounts: Hashable, Sendable {
         /// The good results, weighted: an unconfirmed 250 may count as less than 1.
         var good = 0.0
         var goodResults = 0
         var refused = 0
 
-        static func += (one: inout Step, another: Step) {
+        static func += (one: inout StepCounts, another: StepCounts) {
             one.good += another.good
             one.goodResults += another.goodResults
             one.refused += another.refused
@@ -37,22 +37,22 @@ struct Block: Hashable, Sendable {
 
     /// The highest valid term. It allows one transition a second for 34 years, so a record with a higher term is malformed.
     static let maximumTerm: UInt32 = 1 << 30
-    static let levels: UInt8 = 10
+    static let recoveryLevelCount: UInt8 = 10
 
     var phase = Phase.open
     /// In the `returning` phase, how many tenths of its normal share the upstream gets: 1 to 9.
-    var level: UInt8 = 0
+    var recoveryLevel: UInt8 = 0
     var term: UInt32 = 0
     /// The term in which the reputation counts were last reset.
-    var restart: UInt32 = 0
+    var countsResetTerm: UInt32 = 0
     /// When the phase began.
     var since = Instant(nanoseconds: 0)
     var stepBegan = Instant(nanoseconds: 0)
-    var step = Step()
+    var step = StepCounts()
     /// The time of the last known probe by any node.
     var lastProbe: Instant?
-    /// In the `returning` phase, when this node may next send a message that no other upstream can take (`waitWithoutOthers`).
-    var nextWithoutOthers: Instant?
+    /// In the `returning` phase, when this node may next send a message that no other upstream can take (`reserveLastResortSend`).
+    var nextLastResortSendAt: Instant?
     /// The number of probes in the current term.
     var probes: UInt32 = 0
     var summary = Summary()
@@ -62,7 +62,7 @@ struct Block: Hashable, Sendable {
         switch phase {
         case .open: 1
         case .blocked: 0
-        case .returning: Double(level) / Double(Block.levels)
+        case .returning: Double(recoveryLevel) / Double(Block.recoveryLevelCount)
         }
     }
 
@@ -70,15 +70,15 @@ struct Block: Hashable, Sendable {
     func yields(to other: Block) -> Bool {
         if other.term != term { return other.term > term }
         if other.phase != phase { return other.phase.rawValue > phase.rawValue }
-        return other.phase == .returning && other.level < level
+        return other.phase == .returning && other.recoveryLevel < recoveryLevel
     }
 
-    mutating func nextTerm(_ phase: Phase, level: UInt8 = 0, at now: Instant) {
+    mutating func beginNextTerm(_ phase: Phase, level: UInt8 = 0, at now: Instant) {
         if self.phase != phase { since = now }
         self.phase = phase
-        self.level = level
+        self.recoveryLevel = level
         term = min(term + 1, Block.maximumTerm)
-        step = Step()
+        step = StepCounts()
         stepBegan = now
         probes = 0
     }

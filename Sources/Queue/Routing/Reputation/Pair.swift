@@ -5,30 +5,30 @@ struct Pair: Sendable {
     /// The counts that a peer last published for this pair.
     struct PeerTally: Sendable {
         var node: Int
-        var slow: Tally
+        var longTerm: Tally
         var recent: Tally
         var at: Instant
         var term: UInt32
-        var restart: UInt32
-        var step: Block.Step
+        var countsResetTerm: UInt32
+        var step: Block.StepCounts
         var summary: Block.Summary
     }
 
     let upstream: Int
     let provider: ProviderID
     var block = Block()
-    /// This node's long-term counts, decayed up to `ownAt`. `recent` holds its short-term counts.
-    var own = Tally()
-    var ownAt: Instant
+    /// This node's long-term counts, decayed up to `ownTallyUpdatedAt`. `recent` holds its short-term counts.
+    var ownTally = Tally()
+    var ownTallyUpdatedAt: Instant
     var recent = Tally()
-    var recentAt: Instant
+    var recentUpdatedAt: Instant
     /// The long-term counts, summed over this node and the peers whose counts were last reset in the same term (`block.restart`).
     var total = Tally()
-    var totalAt: Instant
+    var totalUpdatedAt: Instant
     /// The fraction of refusals among this node's last 16 or so results, as a moving average.
     var refusalRate = 0.0
     /// The number of refusals that feedback has reported to this node since it last confirmed a delivery.
-    var reportedInRow = 0
+    var consecutiveReportedRefusals = 0
     var lastReply = ""
     var peers: [PeerTally] = []
     /// The value of `recent.refused` when this node last published it.
@@ -37,38 +37,43 @@ struct Pair: Sendable {
     init(upstream: Int, provider: ProviderID, at now: Instant) {
         self.upstream = upstream
         self.provider = provider
-        ownAt = now
-        recentAt = now
-        totalAt = now
+        ownTallyUpdatedAt = now
+        recentUpdatedAt = now
+        totalUpdatedAt = now
     }
 
-    private var floor: Double { Recent.floor / Double(1 + peers.count) }
+    private var slowDecayThreshold: Double { ShortTermDecay.slowDecayThreshold / Double(1 + peers.count) }
 
     // MARK: Counts
 
     mutating func decay(_ perNanosecond: Double, to now: Instant) {
-        own = own * Decay.factor(from: ownAt, to: now, perNanosecond: perNanosecond)
-        ownAt = max(ownAt, now)
+        ownTally = ownTally * Decay.factor(from: ownTallyUpdatedAt, to: now, perNanosecond: perNanosecond)
+        ownTallyUpdatedAt = max(ownTallyUpdatedAt, now)
         decayTotal(perNanosecond, to: now)
-        recent = recent * Recent.decay(sum: recent.sum, from: recentAt, to: now, floor: floor)
-        recentAt = max(recentAt, now)
+        recent =
+            recent * ShortTermDecay.decay(sum: recent.sum, from: recentUpdatedAt, to: now, floor: slowDecayThreshold)
+        recentUpdatedAt = max(recentUpdatedAt, now)
     }
 
     private mutating func decayTotal(_ perNanosecond: Double, to now: Instant) {
-        total = total * Decay.factor(from: totalAt, to: now, perNanosecond: perNanosecond)
-        totalAt = max(totalAt, now)
+        total = total * Decay.factor(from: totalUpdatedAt, to: now, perNanosecond: perNanosecond)
+        totalUpdatedAt = max(totalUpdatedAt, now)
     }
 
     mutating func add(_ kind: Tally.Kind, worth: Double, _ perNanosecond: Double, at now: Instant) {
         decay(perNanosecond, to: now)
-        own.add(kind)
+        ownTally.add(kind)
         total.add(kind)
         recent.add(kind)
         switch kind {
         case .accepted, .confirmed: refusalRate -= refusalRate * worth / 16
         case .refused, .refusedLater: refusalRate += (1 - refusalRate) / 16
         }
-        if kind == .refusedLater { reportedInRow += 1 } else if kind == .confirmed { reportedInRow = 0 }
+        if kind == .refusedLater {
+            consecutiveReportedRefusals += 1
+        } else if kind == .confirmed {
+            consecutiveReportedRefusals = 0
+        }
         guard block.phase == .blocked else { return }
         block.summary.results += 1
         if kind == .refused || kind == .refusedLater { block.summary.refused += 1 }
@@ -77,14 +82,17 @@ struct Pair: Sendable {
 
     /// The short-term counts, summed over all nodes.
     func recentClusterTally(at now: Instant) -> Tally {
-        var all = recent * Recent.decay(sum: recent.sum, from: recentAt, to: now, floor: floor)
-        for peer in peers where peer.restart == block.restart {
-            all += peer.recent * Recent.decay(sum: peer.recent.sum, from: peer.at, to: now, floor: floor)
+        var all =
+            recent * ShortTermDecay.decay(sum: recent.sum, from: recentUpdatedAt, to: now, floor: slowDecayThreshold)
+        for peer in peers where peer.countsResetTerm == block.countsResetTerm {
+            all +=
+                peer.recent
+                * ShortTermDecay.decay(sum: peer.recent.sum, from: peer.at, to: now, floor: slowDecayThreshold)
         }
         return all
     }
 
-    func clusterStepTally() -> Block.Step {
+    func clusterStepTally() -> Block.StepCounts {
         var all = block.step
         for peer in peers where peer.term == block.term { all += peer.step }
         return all
@@ -95,32 +103,35 @@ struct Pair: Sendable {
         decayTotal(perNanosecond, to: now)
         if let index = peers.firstIndex(where: { $0.node == node }) {
             let old = peers[index]
-            let published = old.slow * Decay.factor(from: old.at, to: now, perNanosecond: perNanosecond)
+            let published = old.longTerm * Decay.factor(from: old.at, to: now, perNanosecond: perNanosecond)
             // A peer whose counts fell by more than half has restarted. Its old counts are still valid, so they stay in
             // the total and decay there. A rolling restart therefore loses no reputation data.
-            let hasRestarted = new.map { $0.restart == old.restart && $0.slow.sum < published.sum * 0.5 } ?? false
-            if old.restart == block.restart, !hasRestarted { total -= published }
+            let hasRestarted =
+                new.map { $0.countsResetTerm == old.countsResetTerm && $0.longTerm.sum < published.sum * 0.5 } ?? false
+            if old.countsResetTerm == block.countsResetTerm, !hasRestarted { total -= published }
             if let new { peers[index] = new } else { peers.remove(at: index) }
         } else if let new {
             peers.append(new)
         }
-        if let new, new.restart == block.restart { total += new.slow }
-        if peers.isEmpty { total = own * Decay.factor(from: ownAt, to: now, perNanosecond: perNanosecond) }
+        if let new, new.countsResetTerm == block.countsResetTerm { total += new.longTerm }
+        if peers.isEmpty {
+            total = ownTally * Decay.factor(from: ownTallyUpdatedAt, to: now, perNanosecond: perNanosecond)
+        }
     }
 
     /// Discards all counts from before `block.restart`.
     mutating func restartCounts(_ perNanosecond: Double, at now: Instant) {
-        own = Tally()
+        ownTally = Tally()
         recent = Tally()
         refusalRate = 0
-        reportedInRow = 0
+        consecutiveReportedRefusals = 0
         publishedRefusals = 0
-        ownAt = now
-        recentAt = now
+        ownTallyUpdatedAt = now
+        recentUpdatedAt = now
         total = Tally()
-        totalAt = now
-        for peer in peers where peer.restart == block.restart {
-            total += peer.slow * Decay.factor(from: peer.at, to: now, perNanosecond: perNanosecond)
+        totalUpdatedAt = now
+        for peer in peers where peer.countsResetTerm == block.countsResetTerm {
+            total += peer.longTerm * Decay.factor(from: peer.at, to: now, perNanosecond: perNanosecond)
         }
     }
 
@@ -133,12 +144,12 @@ struct Pair: Sendable {
 
     /// Whether the pair can be dropped without affecting any decision.
     func isNegligible(_ perNanosecond: Double, at now: Instant) -> Bool {
-        let hasState = block.phase != .open || (block.term > 0 && now - block.since < Pair.stateKept)
-        let slow = total.sum * Decay.factor(from: totalAt, to: now, perNanosecond: perNanosecond)
-        return !hasState && slow < Pair.negligible && recentClusterTally(at: now).sum < Pair.negligible
+        let hasState = block.phase != .open || (block.term > 0 && now - block.since < Pair.blockStateRetention)
+        let slow = total.sum * Decay.factor(from: totalUpdatedAt, to: now, perNanosecond: perNanosecond)
+        return !hasState && slow < Pair.negligibleCount && recentClusterTally(at: now).sum < Pair.negligibleCount
     }
 
     /// How long a pair is kept after its block has ended, so that its term outranks late gossip that would revive the block.
-    static let stateKept = Duration.hours(6)
-    static let negligible = 0.05
+    static let blockStateRetention = Duration.hours(6)
+    static let negligibleCount = 0.05
 }

@@ -37,10 +37,10 @@ package struct Reputation: Sendable {
     struct KnownNode: Sendable {
         var name: String
         var hash: UInt64
-        var heard: Instant
+        var lastHeardAt: Instant
         /// Per upstream, the hash of the peer's last record, to skip repeats. `publishedSlots` lists the pairs in that
         /// record.
-        var lastValues: [UInt64]
+        var lastRecordHashes: [UInt64]
         var publishedSlots: [[UInt16]]
     }
 
@@ -57,30 +57,30 @@ package struct Reputation: Sendable {
     static let maximumEvents = 1024
     static let maximumReply = 120
     /// How long after its last report an upstream still counts as a source of feedback.
-    static let feedbackKept = Duration.days(7)
-    static let confirmationKept = Duration.hours(6)
+    static let feedbackValidity = Duration.days(7)
+    static let confirmationValidity = Duration.hours(6)
     /// The weight of an unconfirmed 250 from an upstream whose feedback reports only failures.
-    static let acceptedWorthBesideFeedback = 0.2
+    static let unconfirmedWeightWithFeedback = 0.2
 
     private(set) var upstreams: [String]
     private(set) var settings: ReputationSettings
     let me: String
     let myHash: UInt64
     /// The decay rate of the long-term counts: the reciprocal of the half-life in nanoseconds.
-    private(set) var perNanosecond: Double
+    private(set) var halfLivesPerNanosecond: Double
 
     /// For each upstream and provider, the pair's index in `pairs` plus one; 0 if there is no pair.
     private var slots: [UInt16]
     private var cache: [FactorCache] = []
     var pairs: [Pair] = []
-    private var free: [UInt16] = []
+    private var freeSlots: [UInt16] = []
 
     var feedback: [Feedback]
     /// Per upstream, the current weight of an unconfirmed 250.
-    var acceptedWorth: [Double]
+    var unconfirmedAcceptWeights: [Double]
     var nodes: [KnownNode] = []
     /// Hashes of the names of the live nodes, including this one. Empty until `nodes(alive:)` is called.
-    var alive: [UInt64] = []
+    var liveNodeHashes: [UInt64] = []
     var publications: [Publication]
     var nextSweep = Instant(nanoseconds: .min)
     private var changes: [ReputationEvent] = []
@@ -94,21 +94,21 @@ package struct Reputation: Sendable {
         self.settings = settings
         self.me = me
         myHash = Reputation.hash(me.utf8)
-        perNanosecond = Reputation.perNanosecond(settings)
+        halfLivesPerNanosecond = Reputation.halfLivesPerNanosecond(settings)
         slots = Array(repeating: 0, count: upstreams.count * Reputation.maximumProviders)
         feedback = upstreams.map { _ in Feedback() }
-        acceptedWorth = upstreams.map { _ in 1 }
+        unconfirmedAcceptWeights = upstreams.map { _ in 1 }
         publications = upstreams.map { _ in Publication() }
     }
 
-    private static func perNanosecond(_ settings: ReputationSettings) -> Double {
+    private static func halfLivesPerNanosecond(_ settings: ReputationSettings) -> Double {
         1 / Double(max(1, settings.halfLife.nanoseconds))
     }
 
     /// Applies new settings. Existing counts are kept, and decay with the new half-life.
     mutating func change(settings new: ReputationSettings) {
         settings = new
-        perNanosecond = Reputation.perNanosecond(new)
+        halfLivesPerNanosecond = Reputation.halfLivesPerNanosecond(new)
     }
 
     /// Appends upstreams, leaving the numbers of the existing ones unchanged.
@@ -116,10 +116,10 @@ package struct Reputation: Sendable {
         upstreams += new
         slots += Array(repeating: 0, count: new.count * Reputation.maximumProviders)
         feedback += new.map { _ in Feedback() }
-        acceptedWorth += new.map { _ in 1 }
+        unconfirmedAcceptWeights += new.map { _ in 1 }
         publications += new.map { _ in Publication() }
         for node in nodes.indices {
-            nodes[node].lastValues += new.map { _ in 0 }
+            nodes[node].lastRecordHashes += new.map { _ in 0 }
             nodes[node].publishedSlots += new.map { _ in [] }
         }
     }
@@ -132,7 +132,7 @@ package struct Reputation: Sendable {
         if slot == 0 { return 1 }
         let known = cache[Int(slot) - 1]
         if known.share == 0 || known.refused == 0 { return known.share }
-        let decay = Decay.factor(from: known.at, to: now, perNanosecond: perNanosecond)
+        let decay = Decay.factor(from: known.at, to: now, perNanosecond: halfLivesPerNanosecond)
         return known.share * Decay.power(posterior(known.good * decay, known.refused * decay), settings.exponent)
     }
 
@@ -160,15 +160,15 @@ package struct Reputation: Sendable {
             }
         if fromFeedback { recordFeedback(upstream, isConfirmation: evidence == .good, at: now, seen: now) }
         let slot = findOrCreateSlot(upstream, provider, at: now)
-        let worth = kind == .accepted ? acceptedWorth[upstream] : 1
-        pairs[slot].add(kind, worth: worth, perNanosecond, at: now)
+        let worth = kind == .accepted ? unconfirmedAcceptWeights[upstream] : 1
+        pairs[slot].add(kind, worth: worth, halfLivesPerNanosecond, at: now)
         if evidence == .refused {
             pairs[slot].lastReply = Reputation.shortened(reply)
-            refused(slot, at: now)
+            recordRefusal(slot, at: now)
         } else {
-            good(slot, worth: worth, at: now)
+            recordSuccess(slot, worth: worth, at: now)
         }
-        refresh(slot)
+        refreshFactorCache(slot)
     }
 
     /// Records that the upstream sent feedback at time `seen`, of which this node learned at `now`.
@@ -176,27 +176,28 @@ package struct Reputation: Sendable {
         func later(_ one: Instant?) -> Instant { max(one ?? seen, seen) }
         feedback[upstream].last = later(feedback[upstream].last)
         if isConfirmation { feedback[upstream].lastConfirmation = later(feedback[upstream].lastConfirmation) }
-        reviewWorth(of: upstream, at: now)
+        updateUnconfirmedAcceptWeight(of: upstream, at: now)
     }
 
     /// Recomputes the weight of the upstream's unconfirmed 250s. A new weight also applies to those already counted.
-    mutating func reviewWorth(of upstream: Int, at now: Instant) {
-        let hasFeedback = feedback[upstream].last.map { now - $0 < Reputation.feedbackKept } ?? false
-        let worth = !hasFeedback ? 1 : confirms(upstream, at: now) ? 0 : Reputation.acceptedWorthBesideFeedback
-        guard worth != acceptedWorth[upstream] else { return }
-        acceptedWorth[upstream] = worth
+    mutating func updateUnconfirmedAcceptWeight(of upstream: Int, at now: Instant) {
+        let hasFeedback = feedback[upstream].last.map { now - $0 < Reputation.feedbackValidity } ?? false
+        let worth =
+            !hasFeedback ? 1 : confirmsDeliveries(upstream, at: now) ? 0 : Reputation.unconfirmedWeightWithFeedback
+        guard worth != unconfirmedAcceptWeights[upstream] else { return }
+        unconfirmedAcceptWeights[upstream] = worth
         publications[upstream].isUrgent = true
-        for slot in slots(of: upstream) { refresh(slot) }
+        for slot in slots(of: upstream) { refreshFactorCache(slot) }
     }
 
     /// Whether the upstream's feedback recently confirmed deliveries. If so, a lack of feedback does not imply success.
-    func confirms(_ upstream: Int, at now: Instant) -> Bool {
-        feedback[upstream].lastConfirmation.map { now - $0 < Reputation.confirmationKept } ?? false
+    func confirmsDeliveries(_ upstream: Int, at now: Instant) -> Bool {
+        feedback[upstream].lastConfirmation.map { now - $0 < Reputation.confirmationValidity } ?? false
     }
 
     /// Whether the upstream has recently sent feedback. If not, `status` shows it as `blind`.
     package func hasFeedback(upstream: Int, at now: Instant) -> Bool {
-        upstreams.indices.contains(upstream) && acceptedWorth[upstream] < 1
+        upstreams.indices.contains(upstream) && unconfirmedAcceptWeights[upstream] < 1
     }
 
     /// Discards the counts and lifts the blocks on all nodes (`baton upstreams reset`). A nil provider resets all
@@ -206,11 +207,11 @@ package struct Reputation: Sendable {
         let all = provider.map { [findOrCreateSlot(upstream, $0, at: now)] } ?? slots(of: upstream)
         for slot in all {
             if pairs[slot].block.phase != .open { record(.unblocked, slot) }
-            pairs[slot].block.nextTerm(.open, at: now)
+            pairs[slot].block.beginNextTerm(.open, at: now)
             pairs[slot].block.since = now
             pairs[slot].block.lastProbe = nil
             pairs[slot].lastReply = ""
-            restart(slot, at: now)
+            resetCounts(slot, at: now)
         }
     }
 
@@ -233,7 +234,7 @@ package struct Reputation: Sendable {
         let number = ProviderID(number: UInt16(index % Reputation.maximumProviders))
         let pair = Pair(upstream: upstream, provider: number, at: now)
         let slot: Int
-        if let reused = free.popLast() {
+        if let reused = freeSlots.popLast() {
             slot = Int(reused)
             pairs[slot] = pair
             cache[slot] = FactorCache(at: now)
@@ -256,29 +257,29 @@ package struct Reputation: Sendable {
     mutating func sweep(at now: Instant) {
         for index in slots.indices where slots[index] != 0 {
             let slot = Int(slots[index]) - 1
-            guard pairs[slot].isNegligible(perNanosecond, at: now) else { continue }
+            guard pairs[slot].isNegligible(halfLivesPerNanosecond, at: now) else { continue }
             slots[index] = 0
             for peer in pairs[slot].peers {
                 nodes[peer.node].publishedSlots[pairs[slot].upstream].removeAll { $0 == UInt16(slot) }
             }
             pairs[slot].peers = []
             pairs[slot].lastReply = ""
-            free.append(UInt16(slot))
+            freeSlots.append(UInt16(slot))
         }
     }
 
     /// Updates the cached values that `factor` reads, after the pair has changed.
-    mutating func refresh(_ slot: Int) {
+    mutating func refreshFactorCache(_ slot: Int) {
         let pair = pairs[slot]
         cache[slot] = FactorCache(
-            good: pair.total.good(acceptedWorth: acceptedWorth[pair.upstream]), refused: pair.total.refused,
-            at: pair.totalAt, share: pair.block.share)
+            good: pair.total.good(acceptedWorth: unconfirmedAcceptWeights[pair.upstream]), refused: pair.total.refused,
+            at: pair.totalUpdatedAt, share: pair.block.share)
     }
 
     // MARK: Events for the log
 
     /// Returns the changes of block state since the last call.
-    package mutating func events() -> [ReputationEvent] {
+    package mutating func takeEvents() -> [ReputationEvent] {
         defer { changes = [] }
         return changes
     }

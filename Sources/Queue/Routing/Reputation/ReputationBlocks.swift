@@ -12,13 +12,13 @@ extension Reputation {
     private static let inFlightGrace = Duration.seconds(10)
     private static let goodProbesToReturn = 2.0
     /// The interval until the next probe after a good one.
-    private static let quickProbe = Duration.seconds(5)
+    private static let probeIntervalAfterSuccess = Duration.seconds(5)
     /// The time between two nodes' turns to probe: long enough for gossip to report that the first node has probed.
-    private static let turnGap = Duration.seconds(3)
+    private static let probeTurnInterval = Duration.seconds(3)
     private static let maximumTurns = 15
     /// With little mail, an upstream regains a tenth of its share after this time, given two good results and few refusals.
-    private static let quietStep = Duration.seconds(30)
-    private static let quietStepResults = 2
+    private static let lowVolumeStepDuration = Duration.seconds(30)
+    private static let lowVolumeStepResultCount = 2
 
     // MARK: Probes
 
@@ -28,22 +28,24 @@ extension Reputation {
             earliestProbe(slot) <= now, nextProbe(slot, at: now) <= now
         else { return false }
         // If the upstream's feedback reports only failures, count the last probe as a success, since no failure was reported.
-        if pairs[slot].block.probes > 0, acceptedWorth[upstream] < 1, !confirms(upstream, at: now) {
+        if pairs[slot].block.probes > 0, unconfirmedAcceptWeights[upstream] < 1, !confirmsDeliveries(upstream, at: now)
+        {
             pairs[slot].block.step.good += 1
             pairs[slot].block.step.goodResults += 1
         }
         pairs[slot].block.lastProbe = now
         pairs[slot].block.probes &+= 1
         publications[upstream].isUrgent = true
-        review(slot, at: now)
-        refresh(slot)
+        updateBlockPhase(slot, at: now)
+        refreshFactorCache(slot)
         return true
     }
 
     private func earliestProbe(_ slot: Int) -> Instant {
         let block = pairs[slot].block
         let isPromising = pairs[slot].clusterStepTally().good > 0
-        return (block.lastProbe ?? block.since) + (isPromising ? Reputation.quickProbe : settings.probeInterval)
+        return (block.lastProbe ?? block.since)
+            + (isPromising ? Reputation.probeIntervalAfterSuccess : settings.probeInterval)
     }
 
     /// When this node may probe. For each probe, all nodes derive the same pseudo-random order of turns. If a node has no mail for
@@ -56,13 +58,14 @@ extension Reputation {
             return chance.next()
         }
         let mine = rank(myHash)
-        let others = alive.isEmpty ? nodes.filter { now - $0.heard < .minutes(1) }.map(\.hash) : alive
+        let others =
+            liveNodeHashes.isEmpty ? nodes.filter { now - $0.lastHeardAt < .minutes(1) }.map(\.hash) : liveNodeHashes
         var turn = 0
         for hash in others where hash != myHash && rank(hash) < mine {
             turn += 1
             if turn == Reputation.maximumTurns { break }
         }
-        return earliestProbe(slot) + Reputation.turnGap * turn
+        return earliestProbe(slot) + Reputation.probeTurnInterval * turn
     }
 
     // MARK: Recovery without other upstreams
@@ -76,16 +79,16 @@ extension Reputation {
     /// upstream would get the whole backlog. This node sends 2 messages a second at first, and doubles the rate with each step.
     ///
     /// - Returns: Nil if a message may be sent now, in which case it is counted. Otherwise the time at which to ask again.
-    mutating func waitWithoutOthers(upstream: Int, provider: ProviderID, at now: Instant) -> Instant? {
+    mutating func reserveLastResortSend(upstream: Int, provider: ProviderID, at now: Instant) -> Instant? {
         guard let slot = slot(upstream, provider), pairs[slot].block.phase == .returning else { return nil }
-        if let next = pairs[slot].block.nextWithoutOthers, next > now { return next }
-        pairs[slot].block.nextWithoutOthers = now + .seconds(1) / (1 << Int(pairs[slot].block.level))
+        if let next = pairs[slot].block.nextLastResortSendAt, next > now { return next }
+        pairs[slot].block.nextLastResortSendAt = now + .seconds(1) / (1 << Int(pairs[slot].block.recoveryLevel))
         return nil
     }
 
     // MARK: Results
 
-    mutating func refused(_ slot: Int, at now: Instant) {
+    mutating func recordRefusal(_ slot: Int, at now: Instant) {
         let upstream = pairs[slot].upstream
         switch pairs[slot].block.phase {
         case .open, .returning:
@@ -95,17 +98,17 @@ extension Reputation {
             // A probe was refused, so start a new term, which discards the earlier good probes.
             let block = pairs[slot].block
             guard block.probes > 0 || pairs[slot].clusterStepTally().good > 0 else { break }
-            pairs[slot].block.nextTerm(.blocked, at: now)
+            pairs[slot].block.beginNextTerm(.blocked, at: now)
             publications[upstream].isUrgent = true
         }
         // Publish early only if the refusals have risen noticeably since the last record.
         if pairs[slot].recent.refused > pairs[slot].publishedRefusals * 1.1 + 0.5 {
             publications[upstream].isUrgent = true
         }
-        review(slot, at: now)
+        updateBlockPhase(slot, at: now)
     }
 
-    mutating func good(_ slot: Int, worth: Double, at now: Instant) {
+    mutating func recordSuccess(_ slot: Int, worth: Double, at now: Instant) {
         switch pairs[slot].block.phase {
         case .open: return
         case .blocked:
@@ -115,11 +118,11 @@ extension Reputation {
         pairs[slot].block.step.good += worth
         pairs[slot].block.step.goodResults += 1
         publications[pairs[slot].upstream].isUrgent = true
-        review(slot, at: now)
+        updateBlockPhase(slot, at: now)
     }
 
     /// Performs the state transition, if any, that the results of all nodes call for.
-    mutating func review(_ slot: Int, at now: Instant) {
+    mutating func updateBlockPhase(_ slot: Int, at now: Instant) {
         switch pairs[slot].block.phase {
         case .open:
             if isRefusing(slot, atLeast: Reputation.refusalsToBlock, at: now) { block(slot, at: now) }
@@ -127,12 +130,12 @@ extension Reputation {
             if isRefusing(slot, atLeast: Reputation.refusalsToBlockAgain, at: now) {
                 block(slot, at: now)
             } else if isStepDone(slot, at: now) {
-                step(slot, at: now)
+                raiseRecoveryLevel(slot, at: now)
             }
         case .blocked:
             guard pairs[slot].clusterStepTally().good >= Reputation.goodProbesToReturn else { return }
-            pairs[slot].block.nextTerm(.returning, level: 1, at: now)
-            restart(slot, at: now)
+            pairs[slot].block.beginNextTerm(.returning, level: 1, at: now)
+            resetCounts(slot, at: now)
             record(.returning(percent: pairs[slot].block.percent), slot)
         }
     }
@@ -141,7 +144,7 @@ extension Reputation {
         let pair = pairs[slot]
         let latest = pair.recentClusterTally(at: now)
         guard latest.refused >= refusals else { return false }
-        let good = latest.good(acceptedWorth: acceptedWorth[pair.upstream])
+        let good = latest.good(acceptedWorth: unconfirmedAcceptWeights[pair.upstream])
         // Refusals must lead by one standard deviation, because half of a few results can be refusals by chance.
         return latest.refused > good + (latest.refused + good).squareRoot()
             || pair.refusalRate > Reputation.refusalRateToBlock || hasImprobableRun(pair, at: now)
@@ -150,47 +153,47 @@ extension Reputation {
     /// Whether the current run of reported refusals has a probability below one in a million at the long-term refusal rate. Reports
     /// arrive late, and deferred mail stays at the upstream, so blocking only by the averages would delay much more mail.
     private func hasImprobableRun(_ pair: Pair, at now: Instant) -> Bool {
-        guard pair.provider != .other, confirms(pair.upstream, at: now),
-            Double(pair.reportedInRow) >= Reputation.refusalsToBlock
+        guard pair.provider != .other, confirmsDeliveries(pair.upstream, at: now),
+            Double(pair.consecutiveReportedRefusals) >= Reputation.refusalsToBlock
         else { return false }
         let earlier = max(0, pair.total.refused - pair.recentClusterTally(at: now).refused)
         let rate = (earlier + 1) / (earlier + pair.total[.confirmed] + 2)
-        return Decay.power(rate, Double(pair.reportedInRow)) < 1e-6
+        return Decay.power(rate, Double(pair.consecutiveReportedRefusals)) < 1e-6
     }
 
     private func isStepDone(_ slot: Int, at now: Instant) -> Bool {
         let step = pairs[slot].clusterStepTally()
-        if step.good >= settings.goodPerStep { return true }
-        return now - pairs[slot].block.stepBegan >= Reputation.quietStep
-            && step.goodResults >= Reputation.quietStepResults && step.refused * 4 <= step.goodResults
+        if step.good >= settings.successesPerRecoveryStep { return true }
+        return now - pairs[slot].block.stepBegan >= Reputation.lowVolumeStepDuration
+            && step.goodResults >= Reputation.lowVolumeStepResultCount && step.refused * 4 <= step.goodResults
     }
 
     private mutating func block(_ slot: Int, at now: Instant) {
         pairs[slot].beginSummary()
-        pairs[slot].block.nextTerm(.blocked, at: now)
+        pairs[slot].block.beginNextTerm(.blocked, at: now)
         pairs[slot].block.lastProbe = nil
         publications[pairs[slot].upstream].isUrgent = true
         record(.blocked(reply: pairs[slot].lastReply), slot)
     }
 
-    private mutating func step(_ slot: Int, at now: Instant) {
-        let level = pairs[slot].block.level + 1
+    private mutating func raiseRecoveryLevel(_ slot: Int, at now: Instant) {
+        let level = pairs[slot].block.recoveryLevel + 1
         publications[pairs[slot].upstream].isUrgent = true
-        if level < Block.levels {
-            pairs[slot].block.nextTerm(.returning, level: level, at: now)
+        if level < Block.recoveryLevelCount {
+            pairs[slot].block.beginNextTerm(.returning, level: level, at: now)
             record(.returning(percent: pairs[slot].block.percent), slot)
         } else {
-            pairs[slot].block.nextTerm(.open, at: now)
+            pairs[slot].block.beginNextTerm(.open, at: now)
             record(.unblocked, slot)
         }
     }
 
     /// Resets the pair's counts to the prior. The new `block.restart` makes the other nodes reset theirs too.
-    mutating func restart(_ slot: Int, at now: Instant) {
-        pairs[slot].block.restart = pairs[slot].block.term
-        pairs[slot].restartCounts(perNanosecond, at: now)
+    mutating func resetCounts(_ slot: Int, at now: Instant) {
+        pairs[slot].block.countsResetTerm = pairs[slot].block.term
+        pairs[slot].restartCounts(halfLivesPerNanosecond, at: now)
         publications[pairs[slot].upstream].isUrgent = true
-        refresh(slot)
+        refreshFactorCache(slot)
     }
 
     /// Merges a peer's block state, which wins if it has a later term, or the same term and is more cautious.
@@ -199,27 +202,27 @@ extension Reputation {
         if before.yields(to: other) {
             if other.phase == .blocked, before.phase != .blocked { pairs[slot].beginSummary() }
             var block = other
-            block.step = Block.Step()
+            block.step = Block.StepCounts()
             block.stepBegan = now
             block.summary = pairs[slot].block.summary
-            block.restart = before.restart
+            block.countsResetTerm = before.countsResetTerm
             // A refused probe starts a new term, but must still delay the next probe.
             if block.phase == .blocked, before.phase == .blocked {
-                block.lastProbe = later(before.lastProbe, other.lastProbe)
+                block.lastProbe = laterInstant(before.lastProbe, other.lastProbe)
             }
             pairs[slot].block = block
-            if (before.phase, before.level) != (block.phase, block.level) { record(change(slot), slot) }
+            if (before.phase, before.recoveryLevel) != (block.phase, block.recoveryLevel) { record(change(slot), slot) }
         } else if before.term == other.term {
-            pairs[slot].block.lastProbe = later(before.lastProbe, other.lastProbe)
+            pairs[slot].block.lastProbe = laterInstant(before.lastProbe, other.lastProbe)
             pairs[slot].block.probes = max(before.probes, other.probes)
         }
-        if other.restart > pairs[slot].block.restart {
-            pairs[slot].block.restart = other.restart
-            pairs[slot].restartCounts(perNanosecond, at: now)
+        if other.countsResetTerm > pairs[slot].block.countsResetTerm {
+            pairs[slot].block.countsResetTerm = other.countsResetTerm
+            pairs[slot].restartCounts(halfLivesPerNanosecond, at: now)
         }
     }
 
-    private func later(_ one: Instant?, _ another: Instant?) -> Instant? {
+    private func laterInstant(_ one: Instant?, _ another: Instant?) -> Instant? {
         guard let one, let another else { return one ?? another }
         return max(one, another)
     }

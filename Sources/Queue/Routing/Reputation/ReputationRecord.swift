@@ -9,7 +9,7 @@ struct ReputationRecord: Hashable, Sendable {
     struct Entry: Hashable, Sendable {
         var provider: String
         var block = Block()
-        var slow = Tally()
+        var longTerm = Tally()
         var recent = Tally()
         /// The reply that caused the block; empty if the pair is not blocked or returning.
         var reply = ""
@@ -45,23 +45,23 @@ struct ReputationRecord: Hashable, Sendable {
     private func write(_ entry: Entry, to writer: inout ByteWriter, _ now: Instant) {
         let block = entry.block
         writer.writeString(entry.provider.utf8.characterSafePrefix(ReputationRecord.maximumName))
-        writer.write(block.phase.rawValue | block.level << 2)
-        for tally in [entry.slow, entry.recent] {
+        writer.write(block.phase.rawValue | block.recoveryLevel << 2)
+        for tally in [entry.longTerm, entry.recent] {
             for index in 0..<4 { writer.writeCount(tally.counts[index]) }
         }
-        writer.writeVariable(UInt64(block.term))
+        writer.writeVarint(UInt64(block.term))
         guard block.term > 0 else { return }
-        writer.writeVariable(UInt64(block.restart))
+        writer.writeVarint(UInt64(block.countsResetTerm))
         writer.writeAge(block.since, now)
         guard block.phase != .open else { return }
         writer.writeCount(block.step.good)
-        writer.writeVariable(UInt64(block.step.goodResults))
-        writer.writeVariable(UInt64(block.step.refused))
+        writer.writeVarint(UInt64(block.step.goodResults))
+        writer.writeVarint(UInt64(block.step.refused))
         writer.writeAge(block.lastProbe, now)
-        writer.writeVariable(UInt64(block.probes))
-        writer.writeVariable(UInt64(block.summary.results))
-        writer.writeVariable(UInt64(block.summary.refused))
-        writer.writeVariable(UInt64(block.summary.refusedLater))
+        writer.writeVarint(UInt64(block.probes))
+        writer.writeVarint(UInt64(block.summary.results))
+        writer.writeVarint(UInt64(block.summary.refused))
+        writer.writeVarint(UInt64(block.summary.refusedLater))
         writer.writeString(entry.reply.utf8.characterSafePrefix(Reputation.maximumReply))
     }
 
@@ -95,20 +95,22 @@ struct ReputationRecord: Hashable, Sendable {
         let state = try reader.read(UInt8.self)
         guard let phase = Block.Phase(rawValue: state & 3) else { throw MalformedBytes("invalid block phase") }
         let level = state >> 2
-        guard phase == .returning ? (1..<Block.levels).contains(level) : level == 0 else {
+        guard phase == .returning ? (1..<Block.recoveryLevelCount).contains(level) : level == 0 else {
             throw MalformedBytes("a level out of range")
         }
         entry.block.phase = phase
-        entry.block.level = level
-        entry.slow = try reader.readTally()
+        entry.block.recoveryLevel = level
+        entry.longTerm = try reader.readTally()
         entry.recent = try reader.readTally()
         entry.block.term = try reader.readTerm()
         guard entry.block.term > 0 else {
             guard phase == .open else { throw MalformedBytes("a block without a term") }
             return entry
         }
-        entry.block.restart = try reader.readTerm()
-        guard entry.block.restart <= entry.block.term else { throw MalformedBytes("a restart time in the future") }
+        entry.block.countsResetTerm = try reader.readTerm()
+        guard entry.block.countsResetTerm <= entry.block.term else {
+            throw MalformedBytes("a restart time in the future")
+        }
         entry.block.since = try reader.readAge(now) ?? now
         guard phase != .open else { return entry }
         entry.block.step.good = try reader.readCount()
@@ -125,10 +127,10 @@ struct ReputationRecord: Hashable, Sendable {
 }
 
 extension ByteWriter {
-    fileprivate mutating func writeCount(_ count: Double) { writeVariable(UInt64((max(0, count) * 16).rounded())) }
+    fileprivate mutating func writeCount(_ count: Double) { writeVarint(UInt64((max(0, count) * 16).rounded())) }
 
     fileprivate mutating func writeAge(_ instant: Instant?, _ now: Instant) {
-        writeVariable(instant.map { UInt64(max(0, (now - $0).milliseconds / 100)) + 1 } ?? 0)
+        writeVarint(instant.map { UInt64(max(0, (now - $0).milliseconds / 100)) + 1 } ?? 0)
     }
 }
 
@@ -138,7 +140,7 @@ extension ByteReader {
     private static let maximumAge: UInt64 = 1 << 34
 
     fileprivate mutating func readCount() throws(MalformedBytes) -> Double {
-        let count = try readVariable()
+        let count = try readVarint()
         guard count <= Self.maximumSixteenths else { throw MalformedBytes("a count out of range") }
         return Double(count) / 16
     }
@@ -148,19 +150,19 @@ extension ByteReader {
     }
 
     fileprivate mutating func readNumber() throws(MalformedBytes) -> Int {
-        let number = try readVariable()
+        let number = try readVarint()
         guard number <= Self.maximumNumber else { throw MalformedBytes("a number out of range") }
         return Int(number)
     }
 
     fileprivate mutating func readTerm() throws(MalformedBytes) -> UInt32 {
-        let term = try readVariable()
+        let term = try readVarint()
         guard term <= UInt64(Block.maximumTerm) else { throw MalformedBytes("a term out of range") }
         return UInt32(term)
     }
 
     fileprivate mutating func readAge(_ now: Instant) throws(MalformedBytes) -> Instant? {
-        let age = try readVariable()
+        let age = try readVarint()
         guard age <= Self.maximumAge else { throw MalformedBytes("an age out of range") }
         return age == 0 ? nil : now + .milliseconds(-Int64(age - 1) * 100)
     }

@@ -3,16 +3,16 @@ package import Primitives
 /// The exchange of reputation records between nodes.
 extension Reputation {
     private static let prefix = "reputation/"
-    /// `urgent` is the shortest interval between an upstream's records after a change. Without a change, a record is republished
-    /// every `refresh`, because its times are encoded as ages.
-    private static let urgent = Duration.seconds(1)
-    private static let refresh = Duration.seconds(15)
+    /// `urgentPublishInterval` is the shortest interval between an upstream's records after a change. Without a change, a record is republished
+    /// every `publishInterval`, because its times are encoded as ages.
+    private static let urgentPublishInterval = Duration.seconds(1)
+    private static let publishInterval = Duration.seconds(15)
     private static let sweepInterval = Duration.minutes(1)
     /// A pair whose counts are below this is not published.
-    private static let leastPublishedCount = 0.1
+    private static let minimumPublishedCount = 0.1
 
     /// Sets the live nodes, including this one, which take turns at probing.
-    package mutating func nodes(alive names: [String]) { alive = names.map { Reputation.hash($0.utf8) } }
+    package mutating func updateNodes(alive names: [String]) { liveNodeHashes = names.map { Reputation.hash($0.utf8) } }
 
     // MARK: Publishing
 
@@ -31,9 +31,12 @@ extension Reputation {
         }
         var records: [(key: String, value: [UInt8])] = []
         for upstream in upstreams.indices {
-            reviewWorth(of: upstream, at: now)
-            let silence = publications[upstream].at.map { now - $0 } ?? Reputation.refresh
-            guard silence >= (publications[upstream].isUrgent ? Reputation.urgent : Reputation.refresh) else {
+            updateUnconfirmedAcceptWeight(of: upstream, at: now)
+            let silence = publications[upstream].at.map { now - $0 } ?? Reputation.publishInterval
+            guard
+                silence
+                    >= (publications[upstream].isUrgent ? Reputation.urgentPublishInterval : Reputation.publishInterval)
+            else {
                 continue
             }
             let record = record(of: upstream, at: now, name: name)
@@ -54,32 +57,34 @@ extension Reputation {
         of upstream: Int, at now: Instant, name: (ProviderID) -> String
     ) -> ReputationRecord {
         var record = ReputationRecord()
-        if let last = feedback[upstream].last, now - last < Reputation.feedbackKept {
+        if let last = feedback[upstream].last, now - last < Reputation.feedbackValidity {
             record.feedback = feedback[upstream]
         }
         var found: [(slot: Int, activity: Double)] = []
         for slot in slots(of: upstream) {
-            // A returning pair with little mail can advance by time alone (`quietStep`), so review it even without a new result.
-            if pairs[slot].block.phase == .returning { review(slot, at: now) }
-            pairs[slot].decay(perNanosecond, to: now)
+            // A returning pair with little mail can advance by time alone (`lowVolumeStepDuration`), so review it even without a new result.
+            if pairs[slot].block.phase == .returning { updateBlockPhase(slot, at: now) }
+            pairs[slot].decay(halfLivesPerNanosecond, to: now)
             pairs[slot].publishedRefusals = pairs[slot].recent.refused
-            refresh(slot)
+            refreshFactorCache(slot)
             let pair = pairs[slot]
-            let hasState = pair.block.phase != .open || (pair.block.term > 0 && now - pair.block.since < Pair.stateKept)
+            let hasState =
+                pair.block.phase != .open || (pair.block.term > 0 && now - pair.block.since < Pair.blockStateRetention)
             guard
-                hasState || pair.own.sum > Reputation.leastPublishedCount
-                    || pair.recent.sum > Reputation.leastPublishedCount
+                hasState || pair.ownTally.sum > Reputation.minimumPublishedCount
+                    || pair.recent.sum > Reputation.minimumPublishedCount
             else {
                 continue
             }
-            found.append((slot, (hasState ? 1e12 : 0) + pair.recent.sum + pair.recent.refused + pair.own.sum / 100))
+            found.append(
+                (slot, (hasState ? 1e12 : 0) + pair.recent.sum + pair.recent.refused + pair.ownTally.sum / 100))
         }
         found.sort { ($0.activity, $1.slot) > ($1.activity, $0.slot) }
         for (slot, _) in found {
             let pair = pairs[slot]
             var entry = ReputationRecord.Entry(provider: name(pair.provider))
             entry.block = pair.block
-            entry.slow = pair.own
+            entry.longTerm = pair.ownTally
             entry.recent = pair.recent
             if pair.block.phase != .open { entry.reply = pair.lastReply }
             record.entries.append(entry)
@@ -110,12 +115,12 @@ extension Reputation {
     ) {
         guard node != me, key.hasPrefix(Reputation.prefix),
             let upstream = upstreams.firstIndex(of: String(key.dropFirst(Reputation.prefix.count))),
-            let record = ReputationRecord(value, at: now), let number = known(node, at: now)
+            let record = ReputationRecord(value, at: now), let number = findOrCreateNodeIndex(node, at: now)
         else { return }
-        nodes[number].heard = now
+        nodes[number].lastHeardAt = now
         let hash = Reputation.hash(value)
-        guard nodes[number].lastValues[upstream] != hash else { return }
-        nodes[number].lastValues[upstream] = hash
+        guard nodes[number].lastRecordHashes[upstream] != hash else { return }
+        nodes[number].lastRecordHashes[upstream] = hash
         if let seen = record.feedback.last { recordFeedback(upstream, isConfirmation: false, at: now, seen: seen) }
         if let seen = record.feedback.lastConfirmation {
             recordFeedback(upstream, isConfirmation: true, at: now, seen: seen)
@@ -129,8 +134,8 @@ extension Reputation {
             absorb(entry, into: slot, from: number, at: now)
         }
         for slot in nodes[number].publishedSlots[upstream] where !present.contains(slot) {
-            pairs[Int(slot)].replace(node: number, with: nil, perNanosecond, at: now)
-            refresh(Int(slot))
+            pairs[Int(slot)].replace(node: number, with: nil, halfLivesPerNanosecond, at: now)
+            refreshFactorCache(Int(slot))
         }
         nodes[number].publishedSlots[upstream] = present
     }
@@ -143,19 +148,20 @@ extension Reputation {
         pairs[slot].replace(
             node: node,
             with: Pair.PeerTally(
-                node: node, slow: entry.slow, recent: entry.recent, at: now, term: block.term, restart: block.restart,
+                node: node, longTerm: entry.longTerm, recent: entry.recent, at: now, term: block.term,
+                countsResetTerm: block.countsResetTerm,
                 step: block.step, summary: block.summary),
-            perNanosecond, at: now)
+            halfLivesPerNanosecond, at: now)
         adopt(block, slot, at: now)
-        if entry.recent.refused > 0 || pairs[slot].block.phase != .open { review(slot, at: now) }
-        refresh(slot)
+        if entry.recent.refused > 0 || pairs[slot].block.phase != .open { updateBlockPhase(slot, at: now) }
+        refreshFactorCache(slot)
     }
 
-    private mutating func known(_ node: String, at now: Instant) -> Int? {
+    private mutating func findOrCreateNodeIndex(_ node: String, at now: Instant) -> Int? {
         if let number = nodes.firstIndex(where: { $0.name == node }) { return number }
         let new = KnownNode(
-            name: node, hash: Reputation.hash(node.utf8), heard: now,
-            lastValues: Array(repeating: 0, count: upstreams.count),
+            name: node, hash: Reputation.hash(node.utf8), lastHeardAt: now,
+            lastRecordHashes: Array(repeating: 0, count: upstreams.count),
             publishedSlots: Array(repeating: [], count: upstreams.count))
         // Reuse the entry of a forgotten node.
         if let gone = nodes.firstIndex(where: { $0.name.isEmpty }) {
@@ -172,12 +178,13 @@ extension Reputation {
         guard let number = nodes.firstIndex(where: { $0.name == node }), !node.isEmpty else { return }
         for slots in nodes[number].publishedSlots {
             for slot in slots {
-                pairs[Int(slot)].replace(node: number, with: nil, perNanosecond, at: pairs[Int(slot)].totalAt)
-                refresh(Int(slot))
+                pairs[Int(slot)].replace(
+                    node: number, with: nil, halfLivesPerNanosecond, at: pairs[Int(slot)].totalUpdatedAt)
+                refreshFactorCache(Int(slot))
             }
         }
         nodes[number].name = ""
         nodes[number].publishedSlots = upstreams.map { _ in [] }
-        nodes[number].lastValues = upstreams.map { _ in 0 }
+        nodes[number].lastRecordHashes = upstreams.map { _ in 0 }
     }
 }

@@ -24,7 +24,7 @@ struct Tally: Hashable, Sendable {
     var refused: Double { counts[2] + counts[3] }
     var sum: Double { counts.sum() }
 
-    /// The weighted count of good results. `acceptedWorth`, 0 to 1, is the weight of an unconfirmed 250.
+    /// The weighted count of good results. `unconfirmedAcceptWeights`, 0 to 1, is the weight of an unconfirmed 250.
     func good(acceptedWorth: Double) -> Double { counts[0] * acceptedWorth + counts[1] }
 
     mutating func add(_ kind: Kind) { counts[kind.rawValue] += 1 }
@@ -45,19 +45,19 @@ struct Tally: Hashable, Sendable {
 /// The counts halve every 25 s, so a busy (upstream, provider) pair is judged by its last minute. Below `floor` the counts decay
 /// slowly, so that a pair with little mail is still judged by about ten results. Each node that has results for the pair uses an
 /// equal part of `floor`.
-enum Recent {
-    static let perNanosecond = 1 / 25e9
+enum ShortTermDecay {
+    static let halfLivesPerNanosecond = 1 / 25e9
     /// The decay rate below the floor: a half-life of ten minutes.
-    static let quietPerNanosecond = 1 / 600e9
-    static let floor = 10.0
+    static let slowHalfLivesPerNanosecond = 1 / 600e9
+    static let slowDecayThreshold = 10.0
 
     /// The factor by which counts that sum to `sum` decay between two times.
     static func decay(sum: Double, from: Instant, to: Instant, floor: Double) -> Double {
-        if sum <= floor { return Decay.factor(from: from, to: to, perNanosecond: quietPerNanosecond) }
-        let fast = Decay.factor(from: from, to: to, perNanosecond: perNanosecond)
+        if sum <= floor { return Decay.factor(from: from, to: to, perNanosecond: slowHalfLivesPerNanosecond) }
+        let fast = Decay.factor(from: from, to: to, perNanosecond: halfLivesPerNanosecond)
         if sum * fast >= floor { return fast }
-        let untilFloor = Int64(Decay.halves(from: sum, to: floor) / perNanosecond)
+        let untilFloor = Int64(Decay.halfLives(from: sum, to: floor) / halfLivesPerNanosecond)
         let floorAt = Instant(nanoseconds: from.nanoseconds &+ untilFloor)
-        return floor / sum * Decay.factor(from: floorAt, to: to, perNanosecond: quietPerNanosecond)
+        return floor / sum * Decay.factor(from: floorAt, to: to, perNanosecond: slowHalfLivesPerNanosecond)
     }
 }

@@ -11,7 +11,7 @@ package struct ReputationSettings: Hashable, Sendable {
     /// The time between probes of a blocked upstream, in the whole cluster.
     package var probeInterval = Duration.minutes(1)
     /// The number of good results, cluster-wide, that restores another tenth of a returning upstream's share.
-    package var goodPerStep = 20.0
+    package var successesPerRecoveryStep = 20.0
 }
 
 /// An upstream's reputation at one mailbox provider, for display.

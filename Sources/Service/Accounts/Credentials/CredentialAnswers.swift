@@ -83,7 +83,7 @@ package struct CredentialAnswer: Codable, Sendable {
     package var providerHeaders: Bool?
 
     /// Maps each value of `tracking` to whether opens and clicks are tracked.
-    static let trackingWords: [String: (opens: Bool?, clicks: Bool?)] = [
+    static let trackingOptionsByName: [String: (opens: Bool?, clicks: Bool?)] = [
         "all": (true, true), "opens": (true, false), "clicks": (false, true), "none": (false, false),
         "default": (nil, nil),
     ]
@@ -93,11 +93,11 @@ package struct CredentialAnswer: Codable, Sendable {
         (name, senders, priority) = (credential.name, credential.senders, credential.priority)
         (messagesPerHour, recipientsPerHour) = (credential.messagesPerHour, credential.recipientsPerHour)
         (networks, expires, smtp) = (terms?.networks, credential.expiry?.rfc3339, terms?.smtp)
-        tracking = Self.trackingWords.first { $0.value == (terms?.trackOpens, terms?.trackClicks) }?.key
+        tracking = Self.trackingOptionsByName.first { $0.value == (terms?.trackOpens, terms?.trackClicks) }?.key
         bounceMail = terms?.bounceMail.map { $0 ? "on" : "off" }
         accessKeyId = credential.currentSecret.accessKeyID
         if !credential.at.isEmpty { (by, at) = (credential.by, credential.at) }
-        secrets = credential.versions.enumerated().map { index, version in
+        secrets = credential.copiesPerSecret.enumerated().map { index, version in
             let use = uses[version.currentSecret.hash]
             let state = version.expiry.map { $0 <= now } == true ? "expired" : index == 0 ? "current" : "old"
             return Secret(state: state, expires: version.expiry?.rfc3339, lastUsed: use?.at, lastClient: use?.client)

@@ -28,13 +28,13 @@ extension Credential {
             }
         }
         if let text = asked.expires {
-            new.expires = TimeText.end(text, from: now)?.milliseconds
+            new.expires = TimeText.futureTime(text, from: now)?.milliseconds
             guard new.expires != nil || text == "never" else {
-                throw ServiceError("expires: expected never, \(TimeText.expectation), in the future; got \(text)")
+                throw ServiceError("expires: expected never, \(TimeText.expectedFormats), in the future; got \(text)")
             }
         }
         if let word = asked.tracking {
-            guard let tracked = CredentialAnswer.trackingWords[word] else {
+            guard let tracked = CredentialAnswer.trackingOptionsByName[word] else {
                 throw ServiceError("tracking: expected all, opens, clicks, none or default, got \(word)")
             }
             (new.trackOpens, new.trackClicks) = tracked
@@ -68,7 +68,7 @@ extension Credential {
         try apply(expiring, at: now)
         var old = terms?.oldSecrets ?? []
         if let secret {
-            guard !versions.contains(where: { $0.currentSecret.hash == secret.hash }) else {
+            guard !copiesPerSecret.contains(where: { $0.currentSecret.hash == secret.hash }) else {
                 throw ServiceError("\(name) has had this secret already; choose a new one", .conflict)
             }
             guard expiry.map({ now < $0 }) ?? true else {
@@ -91,13 +91,14 @@ extension StoredPassword {
     /// Reuses the salt of `old`, because SCRAM announces one salt before the client reveals which password it has.
     init?(_ password: String, after old: String?) {
         let old = old.flatMap(StoredPassword.init(text:))
-        self.init(password, salt: old?.salt ?? randomBytes(16), iterations: old?.iterations ?? Self.usualIterations)
+        self.init(password, salt: old?.salt ?? randomBytes(16), iterations: old?.iterations ?? Self.defaultIterations)
     }
 }
 
 extension CredentialService {
     func describe(_ credentials: [some Credential]) async -> [CredentialAnswer] {
-        let uses = await SenderLog(services).lastUses(of: credentials.flatMap(\.versions).map(\.currentSecret.hash))
+        let uses = await SenderLog(services).lastUses(
+            of: credentials.flatMap(\.copiesPerSecret).map(\.currentSecret.hash))
         let now = await services.state.time()
         return credentials.map { CredentialAnswer($0, uses, at: now) }.sorted { $0.name < $1.name }
     }
@@ -111,7 +112,7 @@ extension CredentialService {
                 for: "rotation and these settings", version: terms?.bounceMail == nil ? 3 : 4)
         }
         (credential.by, credential.at) = (caller.name, await services.state.time().rfc3339)
-        var warnings = isNew ? await inheritance(of: credential.name) : []
+        var warnings = isNew ? await inheritedDataWarnings(of: credential.name) : []
         try await activateRecords([credential.write], as: credential.name)
         let configuration = services.process.currentConfiguration
         if isUser || terms?.smtp == true, configuration.smtp.listeners.allSatisfy({ $0.authentication == .off }) {

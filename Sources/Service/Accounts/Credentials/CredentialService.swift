@@ -21,9 +21,9 @@ package struct CredentialService: Service {
                 "\(subject) takes \(size) bytes, and the limit is \(ClusterRecords.maximumValue); "
                     + "shorten a list of senders by using domains or patterns with *")
         }
-        try await confirm(services.records.write(writes, by: caller.name), as: .init(subject))
+        try await auditAndRequireMajority(services.records.write(writes, by: caller.name), as: .init(subject))
         // Sleeping fails only if the task is cancelled, and the records are stored by now.
-        try? await Task.sleep(for: ClusterCredentials.delay)
+        try? await Task.sleep(for: ClusterCredentials.propagationDelay)
     }
 
     /// Throws if the cluster version is below `version`, because an older node would store the records but ignore them.
@@ -41,12 +41,12 @@ package struct CredentialService: Service {
             throw ServiceError(
                 "senders: expected the addresses or domains that \(name) may send as, or [\"*\"] for any")
         }
-        if let wrong = senders.first(where: { !UsersFile.isSender($0) }) {
+        if let wrong = senders.first(where: { !UsersFile.isSenderPattern($0) }) {
             throw ServiceError("senders: expected addresses, domains or *, got \(wrong)")
         }
         for case (let key, let limit?) in [("messagesPerHour", messages), ("recipientsPerHour", recipients)]
-        where !UsersFile.hourlyLimits.contains(limit) {
-            throw ServiceError("\(key): expected 1 to \(UsersFile.hourlyLimits.upperBound), got \(limit)")
+        where !UsersFile.hourlyLimitRange.contains(limit) {
+            throw ServiceError("\(key): expected 1 to \(UsersFile.hourlyLimitRange.upperBound), got \(limit)")
         }
     }
 

@@ -44,7 +44,7 @@ extension DomainsAnswer.Key {
 
     init(_ managed: ManagedKey) {
         self.init(managed.key)
-        (source, state, activated) = (.cluster, managed.state, managed.activated)
+        (source, state, activated) = (.cluster, managed.state, managed.activatedAt)
         (by, at) = (managed.stored.by, WallTime(milliseconds: managed.stored.created).rfc3339)
     }
 }

@@ -15,7 +15,7 @@ package final class DomainWatch: Sendable {
     struct Check: Sendable {
         var state: DomainsAnswer.DNSState
         var detail: String?
-        var at = Clock.instant()
+        var checkedAt = Clock.instant()
         /// Whether an earlier lookup on this node found the key.
         var wasPublished = false
     }
@@ -23,9 +23,9 @@ package final class DomainWatch: Sendable {
     private struct State {
         var checks: [DomainKey: Check] = [:]
         var problems: [Problem] = []
-        /// `requested` counts the calls of `refresh`; `served` counts those whose DNS lookups have finished.
-        var requested = 0
-        var served = 0
+        /// `requestedRefreshCount` counts the calls of `refresh`; `completedRefreshCount` counts those whose DNS lookups have finished.
+        var requestedRefreshCount = 0
+        var completedRefreshCount = 0
     }
 
     private static let concurrentLookups = 64
@@ -38,17 +38,17 @@ package final class DomainWatch: Sendable {
 
     package var problems: [Problem] { state.withLock { $0.problems } }
 
-    func check(of key: DomainKey) -> Check? { state.withLock { $0.checks[key.identity] } }
+    func lastCheck(of key: DomainKey) -> Check? { state.withLock { $0.checks[key.identity] } }
 
     /// Asks `run` to look up all keys for a listing, and waits at most 3 s for the results.
     func refresh() async {
         let wanted = state.withLock {
-            $0.requested += 1
-            return $0.requested
+            $0.requestedRefreshCount += 1
+            return $0.requestedRefreshCount
         }
         sleeper.wake()
         let deadline = Clock.instant() + .seconds(3)
-        while state.withLock({ $0.served < wanted }), Clock.instant() < deadline {
+        while state.withLock({ $0.completedRefreshCount < wanted }), Clock.instant() < deadline {
             do { try await Task.sleep(for: .milliseconds(20)) } catch { return }
         }
     }
@@ -56,23 +56,23 @@ package final class DomainWatch: Sendable {
     /// Returns when its task is cancelled.
     package func run() async {
         while !Task.isCancelled {
-            let (requested, served) = state.withLock { ($0.requested, $0.served) }
-            await review(isForListing: requested > served)
-            state.withLock { $0.served = requested }
+            let (requested, served) = state.withLock { ($0.requestedRefreshCount, $0.completedRefreshCount) }
+            await checkDNSRecords(isForListing: requested > served)
+            state.withLock { $0.completedRefreshCount = requested }
             await sleeper.sleep(seconds: 2)
         }
     }
 
-    private func review(isForListing: Bool) async {
+    private func checkDNSRecords(isForListing: Bool) async {
         let configuration = services.process.currentConfiguration
         let managed = await services.process.managedKeys()
         let all = managed.map(\.key) + configuration.domainKeys.all
         let due = (isForListing ? all : managed.filter { $0.state != .retired }.map(\.key)).filter { key in
-            guard let check = check(of: key) else { return true }
+            guard let check = lastCheck(of: key) else { return true }
             // Listings cause at most 20 lookups a second, however many domains there are.
             let interval: Duration =
                 isForListing ? .milliseconds(50) * all.count : check.state == .published ? .minutes(15) : .seconds(15)
-            return Clock.instant() - check.at >= interval
+            return Clock.instant() - check.checkedAt >= interval
         }
         let found = await DomainWatch.lookUp(due, servers: configuration.dns.settings.servers)
         state.withLock { state in
@@ -83,7 +83,7 @@ package final class DomainWatch: Sendable {
                 return check
             }
         }
-        await activate(managed.filter { $0.state == .pending && check(of: $0.key)?.state == .published })
+        await activate(managed.filter { $0.state == .pending && lastCheck(of: $0.key)?.state == .published })
         let problems = managed.filter { $0.state == .signing }.compactMap { problem(of: $0) }
         state.withLock { $0.problems = Array(problems.prefix(20)) }
     }
@@ -95,14 +95,14 @@ package final class DomainWatch: Sendable {
         guard await services.records.write(keys.map { $0.stored.activation(at: time).write }, by: "baton") == .done
         else { return }
         // Wait until the activation takes effect, so that a waiting listing shows it. Sleep fails only on cancellation.
-        try? await Task.sleep(for: ClusterCredentials.delay)
+        try? await Task.sleep(for: ClusterCredentials.propagationDelay)
     }
 
     private func problem(of managed: ManagedKey) -> Problem? {
         let key = managed.key
-        guard let check = check(of: key), check.state == .missing || check.state == .wrong else { return nil }
+        guard let check = lastCheck(of: key), check.state == .missing || check.state == .wrong else { return nil }
         // No warning in a new key's first hour: another node found its record, but this resolver may still cache its absence.
-        let isNew = WallTime(rfc3339: managed.activated ?? "").map { Clock.wall() - $0 < .hours(1) } ?? false
+        let isNew = WallTime(rfc3339: managed.activatedAt ?? "").map { Clock.wall() - $0 < .hours(1) } ?? false
         guard check.wasPublished || !isNew else { return nil }
         return Problem(
             .dkimUnpublished, severity: .warning, subject: key.domain,
@@ -116,7 +116,7 @@ package final class DomainWatch: Sendable {
     private static func lookUp(_ keys: [DomainKey], servers: [SocketAddress]) async -> [DomainKey: Check] {
         guard !keys.isEmpty else { return [:] }
         do {
-            return try await DNSResolver.temporary(DNSSettings(servers: servers)) { resolver, loop in
+            return try await DNSResolver.withTemporaryResolver(DNSSettings(servers: servers)) { resolver, loop in
                 var (rest, checks) = (keys[...], [DomainKey: Check]())
                 let workers = (0..<min(keys.count, concurrentLookups)).map { _ in
                     loop.spawnLocal {

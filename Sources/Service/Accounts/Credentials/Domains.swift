@@ -8,7 +8,7 @@ internal import Submission
 
 /// Operations on DKIM keys. Every node has all stored keys, so reading them needs no request to another node.
 extension CredentialService {
-    private var fileKeys: [DomainKey] { services.process.currentConfiguration.domainKeys.all }
+    private var configuredDomainKeys: [DomainKey] { services.process.currentConfiguration.domainKeys.all }
 
     package func domains(checkedBy watch: DomainWatch) async -> DomainsAnswer {
         await watch.refresh()
@@ -16,10 +16,10 @@ extension CredentialService {
         let replaced = Set(managed.filter { $0.state == .signing }.map(\.key.recordName))
         let keys =
             managed.map { ($0.key, DomainsAnswer.Key($0)) }
-            + fileKeys.filter { !replaced.contains($0.recordName) }.map { ($0, DomainsAnswer.Key($0)) }
+            + configuredDomainKeys.filter { !replaced.contains($0.recordName) }.map { ($0, DomainsAnswer.Key($0)) }
         var domains: [String: [DomainsAnswer.Key]] = [:]
         for (key, var answer) in keys {
-            if let check = watch.check(of: key) {
+            if let check = watch.lastCheck(of: key) {
                 (answer.dns, answer.dnsDetail) = (check.state, check.detail)
             }
             domains[key.domain, default: []].append(answer)
@@ -34,7 +34,7 @@ extension CredentialService {
         let names = await services.records.records(prefix: StoredDomainKey.prefix).map(\.key)
         let known = Set(names.compactMap { $0.removing(prefix: StoredDomainKey.prefix)?.split(atFirst: "/")?.before })
         guard !known.contains(domain) else {
-            let keys = Ensure.isRequested ? try await managedKeys(domain) : []
+            let keys = EnsureMode.isRequested ? try await managedKeys(domain) : []
             let given = try asked.key.map(Self.signingKey)
             for old in keys
             where old.state != .retired && [nil, old.key.selector].contains(asked.selector?.lowercased()) {
@@ -80,7 +80,7 @@ extension CredentialService {
         let domain = keys[0].key.domain
         try await activateRecords(keys.flatMap(\.removals), as: domain)
         let effect =
-            fileKeys.contains { $0.domain == domain }
+            configuredDomainKeys.contains { $0.domain == domain }
             ? "its keys in the dkim setting still sign" : "its new mail is no longer signed with them"
         let text =
             "the keys of \(domain) are removed, and \(effect); keep the DNS records until queued mail is delivered"
@@ -106,7 +106,9 @@ extension CredentialService {
         }
         let key = try Self.signingKey(pem: asked.key)
         guard !keys.contains(where: { $0.key.selector == selector }),
-            !fileKeys.contains(where: { $0.domain == domain && $0.selector.lowercased() == selector && $0.key != key })
+            !configuredDomainKeys.contains(where: {
+                $0.domain == domain && $0.selector.lowercased() == selector && $0.key != key
+            })
         else {
             throw ServiceError("selector: \(domain) already has a key named \(selector); choose another", .conflict)
         }
@@ -138,9 +140,9 @@ extension CredentialService {
         let keys = records.compactMap { StoredDomainKey($0).flatMap(ManagedKey.init) }
         guard keys.isEmpty else {
             let activations = await services.records.records(prefix: StoredDomainKey.Activation.prefix + domain + "/")
-            return ManagedKey.ranked(keys, by: activations.compactMap { StoredDomainKey.Activation($0) })
+            return ManagedKey.assigningStates(keys, by: activations.compactMap { StoredDomainKey.Activation($0) })
         }
-        guard fileKeys.contains(where: { $0.domain == domain }) else {
+        guard configuredDomainKeys.contains(where: { $0.domain == domain }) else {
             throw ServiceError("\(domain) has no key; see baton domain list", .notFound)
         }
         throw ServiceError(

@@ -4,16 +4,16 @@ internal import Primitives
 internal import Submission
 
 extension CredentialService {
-    private static let minimumKey = 16
+    private static let minimumKeyLength = 16
 
     /// Lists the API keys from this node's records. Every node has all keys, so no peer is queried.
-    package func keys() async -> KeysAnswer { await KeysAnswer(keys: describe(services.stored(SendingKey.self))) }
+    package func keys() async -> KeysAnswer { await KeysAnswer(keys: describe(services.recordValues(SendingKey.self))) }
 
     package func addKey(_ asked: CredentialRequest) async throws(ServiceError) -> SavedCredential {
-        let (known, now) = await (services.stored(SendingKey.self), services.state.time())
+        let (known, now) = await (services.recordValues(SendingKey.self), services.state.time())
         if var key = known.first(where: { $0.name == asked.name }) {
             let hash = asked.key.map { SendingKey.hash(Array($0.utf8)) }
-            guard asked.replace == true || Ensure.isRequested, [nil, key.hash].contains(hash),
+            guard asked.replace == true || EnsureMode.isRequested, [nil, key.hash].contains(hash),
                 [nil, key.accessKeyID].contains(asked.accessKeyId), asked.ses != true || key.accessKeyID != nil
             else {
                 throw ServiceError(
@@ -21,7 +21,7 @@ extension CredentialService {
                         + "baton key rotate \(asked.name.shellQuoted)", .conflict)
             }
             try key.apply(asked, at: now)
-            return Ensure.isRequested && known.contains(key) ? SavedCredential(name: key.name) : try await save(key)
+            return EnsureMode.isRequested && known.contains(key) ? SavedCredential(name: key.name) : try await save(key)
         }
         guard asked.replace != true || asked.senders != nil else {
             throw ServiceError("no key is named \(asked.name); to create it, give its senders", .notFound)
@@ -56,7 +56,7 @@ extension CredentialService {
     }
 
     private func key(named name: String) async throws(ServiceError) -> SendingKey {
-        guard let key = await services.stored(SendingKey.self).first(where: { $0.name == name }) else {
+        guard let key = await services.recordValues(SendingKey.self).first(where: { $0.name == name }) else {
             throw ServiceError("no key is named \(name)", .notFound)
         }
         return key
@@ -67,10 +67,10 @@ extension CredentialService {
         key: SendingKey, secret: String
     ) {
         let secret = asked.key ?? "baton_\(Self.randomText(40))"
-        guard (Self.minimumKey...500).contains(secret.utf8.count),
+        guard (Self.minimumKeyLength...500).contains(secret.utf8.count),
             secret.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
         else {
-            throw ServiceError("key: expected \(Self.minimumKey) to 500 ASCII characters without spaces")
+            throw ServiceError("key: expected \(Self.minimumKeyLength) to 500 ASCII characters without spaces")
         }
         var id = asked.accessKeyId
         if id == nil, asked.ses == true || old?.accessKeyID != nil {
@@ -83,7 +83,7 @@ extension CredentialService {
             name: asked.name, secret: secret, accessKeyID: id, senders: [], by: caller.name,
             at: await services.state.time())
         key.password = StoredPassword(secret, after: old?.password)?.text
-        let known = await services.stored(SendingKey.self).flatMap(\.versions)
+        let known = await services.recordValues(SendingKey.self).flatMap(\.copiesPerSecret)
         if let other = known.first(where: { $0.hash == key.hash || (id != nil && $0.accessKeyID == id) }) {
             throw ServiceError("\(other.name) already uses this key", .conflict)
         }

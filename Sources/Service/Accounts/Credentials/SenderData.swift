@@ -25,7 +25,7 @@ extension CredentialService {
 
     /// Warns about existing mail and data that a new credential with this name inherits. The warning is only advisory, so
     /// unreadable sources are skipped.
-    func inheritance(of name: String) async -> [String] {
+    func inheritedDataWarnings(of name: String) async -> [String] {
         var (mail, removals, queued) = (MailQuery(), AuditLog.Query(), ActionRequest.Filter())
         (mail.user, mail.limit, queued.user) = (name, 1, name)
         (removals.text, removals.since) = (name, await services.state.time() + .days(-30))
@@ -63,7 +63,7 @@ extension CredentialService {
         let selection = "--user \(name.shellQuoted)"
         let live = await services.otherNodes().filter(\.status.isAlive).map(\.name)
         do throws(ServiceError) {
-            let result = try await QueueService(services, reach: .cluster).act(action, for: caller)
+            let result = try await QueueService(services, reach: .cluster).performAction(action, for: caller)
             (answer.queued, answer.silent) = (result.matched, result.silent)
             answer.held = ["done", "nothingToDo"].reduce(0) { $0 + result.outcomes[$1, default: 0] }
             // The replicas of a dead node's journals count its mail, provided that at least one replica responded.
@@ -79,7 +79,8 @@ extension CredentialService {
                     "; queued messages now held: \(answer.held) (baton queue cancel \(selection), or release)"
             }
             if hold, let scope = SenderScope(user: name) {
-                let kept = try await QueueService(services, reach: .cluster).cancelKept(of: scope, for: caller)
+                let kept = try await QueueService(services, reach: .cluster).cancelUnconfirmedMail(
+                    of: scope, for: caller)
                 if kept.outcomes["done", default: 0] < kept.matched {
                     answer.done = false
                     answer.text +=
@@ -96,13 +97,13 @@ extension CredentialService {
         if !answer.broadcasts.isEmpty {
             answer.text +=
                 "; broadcasts \(hold ? "now paused" : "that continue if the name is used again"): "
-                + "\(AuditedChange.list(answer.broadcasts)) (baton broadcast cancel ID)"
+                + "\(AuditedChange.abbreviatedList(answer.broadcasts)) (baton broadcast cancel ID)"
         }
         return answer
     }
 
     private func unfinishedBroadcasts(of name: String) async throws(ServiceError) -> [String] {
-        try await campaigns.broadcasts(key: name, before: nil, limit: RequestLimits.listed).broadcasts
+        try await campaigns.broadcasts(key: name, before: nil, limit: RequestLimits.maximumPageSize).broadcasts
             .filter { [.scheduled, .sending, .paused].contains($0.state) }.compactMap(\.id)
     }
 }

@@ -10,15 +10,15 @@ extension CredentialService {
 
     package func users() async -> UsersAnswer {
         var users = fileUsers.mapValues { StoredUser($0) }
-        for user in await services.stored(StoredUser.self) { users[user.name] = user }
+        for user in await services.recordValues(StoredUser.self) { users[user.name] = user }
         return await UsersAnswer(users: describe(Array(users.values)))
     }
 
     package func addUser(_ asked: CredentialRequest) async throws(ServiceError) -> SavedCredential {
         try await requireFinalizedCluster(for: "cluster-wide users")
-        let all = await services.stored(StoredUser.self)
+        let all = await services.recordValues(StoredUser.self)
         let old = all.first { $0.name == asked.name } ?? fileUsers[asked.name].map { StoredUser($0) }
-        guard old == nil || asked.replace == true || Ensure.isRequested else {
+        guard old == nil || asked.replace == true || EnsureMode.isRequested else {
             throw ServiceError("a user named \(asked.name) already exists; to change it, add --replace", .conflict)
         }
         guard old != nil || asked.replace != true || asked.senders != nil else {
@@ -32,7 +32,7 @@ extension CredentialService {
         user.providerHeaders = asked.providerHeaders ?? user.providerHeaders
         user.maximumMessageSize =
             asked.maximumMessageSize == 0 ? nil : asked.maximumMessageSize ?? user.maximumMessageSize
-        if let size = user.maximumMessageSize, !UsersFile.messageSizes.contains(ByteCount(bytes: size)) {
+        if let size = user.maximumMessageSize, !UsersFile.messageSizeRange.contains(ByteCount(bytes: size)) {
             throw ServiceError("maximumMessageSize: expected 1 KiB to 1 GiB, got \(size) bytes")
         }
         var generated: String?
@@ -40,7 +40,7 @@ extension CredentialService {
             generated = try user.setPassword(asked.password)
             if user.password != old?.password { user.terms?.oldSecrets = nil }
         }
-        if Ensure.isRequested, all.contains(user) { return SavedCredential(name: user.name) }
+        if EnsureMode.isRequested, all.contains(user) { return SavedCredential(name: user.name) }
         var saved = try await save(user, isNew: old == nil)
         saved.password = generated
         return saved
@@ -71,7 +71,7 @@ extension CredentialService {
 
     /// - Parameter remedy: The advice in the error if the user is defined only in the users file.
     private func user(named name: String, remedy: String) async throws(ServiceError) -> StoredUser {
-        if let user = await services.stored(StoredUser.self).first(where: { $0.name == name }) { return user }
+        if let user = await services.recordValues(StoredUser.self).first(where: { $0.name == name }) { return user }
         throw fileUsers[name] == nil
             ? ServiceError("no user is named \(name); see baton user list", .notFound)
             : ServiceError("\(name) is defined in a file; \(remedy)", .conflict)
@@ -86,7 +86,7 @@ extension StoredUser {
         let new = given ?? CredentialService.randomText(24)
         guard let hash = StoredPassword(new, after: password) else {
             throw ServiceError(
-                "password: expected 1 to \(StoredPassword.maximumPassword) bytes without control characters")
+                "password: expected 1 to \(StoredPassword.maximumPasswordBytes) bytes without control characters")
         }
         password = hash.text
         return given == nil ? new : nil

@@ -25,18 +25,18 @@ extension SendingBackend {
         return answers.decoded(as: StoredResponse.self).first?.answer
     }
 
-    package func findEntryHere(_ name: String) async throws(ServiceError) -> StoredResponse {
+    package func findLocalEntry(_ name: String) async throws(ServiceError) -> StoredResponse {
         guard let entry = await services.idempotencyLog.find(name) else {
             throw ServiceError("no such entry", .notFound)
         }
         return entry
     }
 
-    package func storeRequests(_ entries: [StoredResponse]) async {
+    package func storeResponses(_ entries: [StoredResponse]) async {
         await services.idempotencyLog.add(entries, erasures: services.storage.historyFiles?.erasures)
     }
 
-    package func listRequests(_ parameters: Query<StoredResponsesParameter>) async throws(ServiceError)
+    package func listStoredResponses(_ parameters: Query<StoredResponsesParameter>) async throws(ServiceError)
         -> [StoredResponse]
     {
         guard let since = parameters[.since].flatMap({ Int64($0) }) else {
@@ -46,14 +46,15 @@ extension SendingBackend {
     }
 
     /// Fetches the entries that this node missed while it was down, lost with its disk, or never got because it is not a home node.
-    package func catchUpRequests() async {
+    package func fetchMissedResponses() async {
         let dayAgo = Clock.wall() + .days(-1)
         // Go back an extra hour, because a missed entry can be slightly older than this node's newest entry.
         let newest = await services.idempotencyLog.entries(since: dayAgo).first.map {
             WallTime(milliseconds: $0.at) + .hours(-1)
         }
         let since = "\(max(newest ?? dayAgo, dayAgo).milliseconds)"
-        let peers = await services.gather(Endpoints.storedResponses.query(.since, since), timeout: PeerTimeout.listing)
+        let peers = await services.gatherFromPeers(
+            Endpoints.storedResponses.query(.since, since), timeout: PeerTimeout.listing)
         let entries = peers.responses.flatMap(\.answer)
         if !entries.isEmpty {
             await services.idempotencyLog.add(entries, erasures: services.storage.historyFiles?.erasures)

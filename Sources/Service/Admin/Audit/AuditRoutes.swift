@@ -13,7 +13,7 @@ extension AdminAPI {
         for (name, value) in try parameters.validated() {
             switch name {
             case .since: query.since = try periodBoundary(value, name.rawValue, now)
-            case .before: query.before = value
+            case .before: query.beforeID = value
             case .by: query.by = value
             case .text: query.text = value
             case .limit: break
@@ -24,12 +24,12 @@ extension AdminAPI {
     }
 
     /// - Parameter parameters: The same query as it is sent to peers.
-    func auditEntries(matching query: AuditLog.Query, parameters: Query<AuditParameter>, reach: Reach)
+    func auditEntries(matching query: AuditLog.Query, parameters: Query<AuditParameter>, reach: QueryScope)
         async throws(ServiceError) -> AuditAnswer
     {
-        var answer = AuditAnswer(entries: try await services.audit.find(query).fromAudit(), silent: [])
+        var answer = AuditAnswer(entries: try await services.audit.find(query).unwrapAuditRead(), silent: [])
         guard reach == .cluster else { return answer }
-        let peers = await services.gather(Endpoints.audit.query(parameters), timeout: PeerTimeout.listing)
+        let peers = await services.gatherFromPeers(Endpoints.audit.query(parameters), timeout: PeerTimeout.listing)
         var known = Set(answer.entries.map(\.id))
         for (_, other) in peers.responses {
             answer.entries += other.entries.filter { known.insert($0.id).inserted }

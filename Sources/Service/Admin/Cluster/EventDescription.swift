@@ -13,14 +13,15 @@ struct EventDescription {
     var text: String {
         switch name {
         case "takeover":
-            "took over journal \(journal) from \(value("from")), epoch \(value("epoch")): \(value("messages")) messages, "
+            "took over journal \(shortJournalID) from \(value("from")), epoch \(value("epoch")): \(value("messages")) messages, "
                 + "\(value("uncertain")) uncertain, after \(value("ms")) ms"
-        case "reclaimed": "first delivery from journal \(journal), \(value("ms")) ms after its takeover"
-        case "ownership-lost": "lost ownership of journal \(journal) (epoch \(value("epoch"))): \(value("reason"))"
-        case "handed-over": "handed over journal \(journal), epoch \(value("epoch"))"
-        case "copy-made": "rebuilt a lost copy of journal \(journal) on \(value("peer"))"
-        case "journal-opened": "opened journal \(journal)"
-        case "journal-retired": "journal \(journal) is retired: all its messages are finished"
+        case "reclaimed": "first delivery from journal \(shortJournalID), \(value("ms")) ms after its takeover"
+        case "ownership-lost":
+            "lost ownership of journal \(shortJournalID) (epoch \(value("epoch"))): \(value("reason"))"
+        case "handed-over": "handed over journal \(shortJournalID), epoch \(value("epoch"))"
+        case "copy-made": "rebuilt a lost copy of journal \(shortJournalID) on \(value("peer"))"
+        case "journal-opened": "opened journal \(shortJournalID)"
+        case "journal-retired": "journal \(shortJournalID) is retired: all its messages are finished"
         case "peer-up": "\(value("peer")) is up"
         case "peer-down":
             "\(value("peer")) is down: "
@@ -66,5 +67,5 @@ struct EventDescription {
 
     private func value(_ key: String) -> String { fields[key] ?? "?" }
 
-    private var journal: String { String(value("journal").suffix(4)) }
+    private var shortJournalID: String { String(value("journal").suffix(4)) }
 }

@@ -25,8 +25,8 @@ extension AdminAPI {
         let disks = body.lost.compactMap { lost in
             ULID(text: lost.disk).map { ReplicaID(node: lost.node, disk: DiskID($0)) }
         }
-        try await confirm(
-            services.records.giveUp(disks),
+        try await auditAndRequireMajority(
+            services.records.declareDisksLost(disks),
             as: .init("without the disks of \(plan.lostNodes.joined(separator: ", "))"), request)
         return DoneAnswer(
             done: true,

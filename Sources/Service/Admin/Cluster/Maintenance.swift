@@ -14,20 +14,25 @@ extension AdminAPI {
     /// Whether the node can be drained safely, and what work it has in flight.
     func drainCheck(_ node: String, _ request: RoutedRequest) async throws(ServiceError) -> DrainCheckAnswer {
         let status = await status(request)
-        guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        guard let found = status.nodes.first(where: { $0.name == node }) else {
+            throw AdminAPI.unknownNodeError(node, status)
+        }
         return DrainCheckAnswer(found, status)
     }
 
     func drain(_ node: String, _ request: RoutedRequest, _ body: DrainRequest) async throws(ServiceError) -> DoneAnswer
     {
         let status = await status(request)
-        guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        guard let found = status.nodes.first(where: { $0.name == node }) else {
+            throw AdminAPI.unknownNodeError(node, status)
+        }
         let timeout = body.timeout
         guard !status.drainedNodes.contains(node) || timeout != nil && found.drain != nil else {
             return DoneAnswer(text: "\(node) is \(found.state); a drain was already requested")
         }
-        let record = value(request, status, timeout: timeout)
-        try await confirm(services.records.record("drain/\(node)", record), as: .init(node), request)
+        let record = commandRecordValue(request, status, timeout: timeout)
+        try await auditAndRequireMajority(
+            services.records.writeRecord("drain/\(node)", record), as: .init(node), request)
         return DoneAnswer(text: "\(node) is handing over its journals")
     }
 
@@ -35,15 +40,17 @@ extension AdminAPI {
         let status = await status(request)
         // Resuming only removes the drain's cluster record, so it also works for a node that is down or unknown.
         guard status.drainedNodes.contains(node) else {
-            guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+            guard status.nodes.contains(where: { $0.name == node }) else {
+                throw AdminAPI.unknownNodeError(node, status)
+            }
             return DoneAnswer(text: "\(node) is not drained")
         }
         let outcome =
             MembershipGuard(status).isLeaving(node)
             ? await services.records.write(
                 [Node.removalKey(node), "drain/\(node)"].map { RecordWrite(key: $0, value: nil) }, by: "")
-            : await services.records.record("drain/\(node)", nil)
-        try await confirm(outcome, as: .init(node), request)
+            : await services.records.writeRecord("drain/\(node)", nil)
+        try await auditAndRequireMajority(outcome, as: .init(node), request)
         return DoneAnswer(text: "\(node) is back in service")
     }
 
@@ -53,12 +60,12 @@ extension AdminAPI {
     {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else {
-            guard await wasForgotten(node) else { throw AdminAPI.unknown(node, status) }
+            guard await wasForgotten(node) else { throw AdminAPI.unknownNodeError(node, status) }
             return DoneAnswer(text: "\(node) was already removed")
         }
         let (later, known) = (body.with ?? [], status.nodes.map(\.name))
-        for name in later where !known.contains(name) && !Ensure.isRequested {
-            guard await wasForgotten(name) else { throw AdminAPI.unknown(name, status) }
+        for name in later where !known.contains(name) && !EnsureMode.isRequested {
+            guard await wasForgotten(name) else { throw AdminAPI.unknownNodeError(name, status) }
         }
         let check = MembershipGuard(status)
         let objection = check.objection(toRemoving: [node] + later.filter(known.contains))
@@ -66,9 +73,10 @@ extension AdminAPI {
             if let objection { throw ServiceError("\(node) was not removed: \(objection)", .conflict) }
             let writes = [
                 RecordWrite(key: Node.removalKey(node), value: Array(found.disk.utf8)),
-                RecordWrite(key: "drain/\(node)", value: value(request, status)),
+                RecordWrite(key: "drain/\(node)", value: commandRecordValue(request, status)),
             ]
-            try await confirm(services.records.write(writes, by: ""), as: .init("\(node), begun"), request)
+            try await auditAndRequireMajority(
+                services.records.write(writes, by: ""), as: .init("\(node), begun"), request)
             let warning = check.losesZoneTolerance(without: [node] + later) ? "; afterwards no zone may fail" : ""
             return DoneAnswer(
                 done: false, text: "moving the copies of \(node) to the other nodes\(warning)", silent: status.silent)
@@ -77,7 +85,7 @@ extension AdminAPI {
         if let waiting = objection ?? check.remainingWork(on: node) {
             return DoneAnswer(done: false, text: "waiting: \(waiting)", silent: status.silent)
         }
-        try await confirm(services.records.forget(node, acceptsLoss: false), as: .init(node), request)
+        try await auditAndRequireMajority(services.records.forget(node, acceptsLoss: false), as: .init(node), request)
         let stop = found.alive ? "; now run there: systemctl disable --now baton" : ""
         return DoneAnswer(text: "\(node) was removed from the cluster\(stop)")
     }
@@ -87,12 +95,13 @@ extension AdminAPI {
         -> DoneAnswer
     {
         let status = await status(request)
-        guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknownNodeError(node, status) }
         let acceptsLoss = body.acceptLoss == true
         if let objection = MembershipGuard(status).objection(toForgetting: node, acceptsLoss: acceptsLoss) {
             throw ServiceError(objection, .conflict)
         }
-        try await confirm(services.records.forget(node, acceptsLoss: acceptsLoss), as: .init(node), request)
+        try await auditAndRequireMajority(
+            services.records.forget(node, acceptsLoss: acceptsLoss), as: .init(node), request)
         let stuck =
             status.journals.contains(where: \.hasLostMajority)
             ? "; some journals lack a majority: baton journal salvage" : ""
@@ -113,8 +122,8 @@ extension AdminAPI {
         guard let version = body.version.flatMap({ UInt32(exactly: $0) }), version > 0 else {
             throw ServiceError("expected {\"version\": NUMBER}")
         }
-        try await confirm(
-            services.records.finalize(version, reason: value(request, await status(request))),
+        try await auditAndRequireMajority(
+            services.records.finalize(version, reason: commandRecordValue(request, await status(request))),
             as: .init("version \(version)"), request)
         return DoneAnswer(text: "the cluster now writes version \(version)")
     }
@@ -128,23 +137,25 @@ extension AdminAPI {
         else {
             throw ServiceError("no upstream is named \(name)", .notFound)
         }
-        let outcome = await services.records.record("upstream/\(name)/off", isOn ? nil : value(request, status))
-        try await confirm(outcome, as: .init(name), request)
+        let outcome = await services.records.writeRecord(
+            "upstream/\(name)/off", isOn ? nil : commandRecordValue(request, status))
+        try await auditAndRequireMajority(outcome, as: .init(name), request)
         return await upstreams(request)
     }
 
     // MARK: Records
 
     /// The value of a command's record: its author, time and reason.
-    private func value(_ request: RoutedRequest, _ status: StatusAnswer, timeout: String? = nil) -> [UInt8] {
-        var words = ["by": request.by, "at": status.time, "reason": request.reason]
+    private func commandRecordValue(_ request: RoutedRequest, _ status: StatusAnswer, timeout: String? = nil) -> [UInt8]
+    {
+        var words = ["by": request.callerName, "at": status.time, "reason": request.reason]
         words["timeout"] = timeout
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return Array((try? encoder.encode(words)) ?? Data("{}".utf8))
     }
 
-    static func unknown(_ node: String, _ status: StatusAnswer) -> ServiceError {
+    static func unknownNodeError(_ node: String, _ status: StatusAnswer) -> ServiceError {
         ServiceError(
             "no node is named \(node); known: \(status.nodes.map(\.name).joined(separator: ", "))", .notFound)
     }

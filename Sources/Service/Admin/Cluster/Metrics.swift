@@ -20,7 +20,7 @@ struct Metrics {
         metrics.addRequests(requests)
         metrics.addEvents(events)
         metrics.addQueue(status, ownQueue(status, facts, view))
-        metrics.addOutcome(view)
+        metrics.addRecentMailFlow(view)
         metrics.addDurations(status, facts)
         metrics.addUpstreams(status)
         metrics.addCluster(status, facts, view, clocks)
@@ -86,7 +86,7 @@ struct Metrics {
         addHeader(
             "baton_results_total", "counter", "Delivery results per recipient, by upstream, provider, status and class."
         )
-        let named = Metrics.largestLabels(counts.map { ($0.key.provider, Double($0.value)) })
+        let named = Metrics.topProviders(counts.map { ($0.key.provider, Double($0.value)) })
         var sums: [NodeCounters.ResultKey: UInt64] = [:]
         for (key, count) in counts {
             var key = key
@@ -109,7 +109,7 @@ struct Metrics {
     /// The most providers that get their own label; the rest count as `other`.
     private static let maximumProviders = 50
 
-    private static func largestLabels(_ parts: [(provider: String, count: Double)]) -> Set<String> {
+    private static func topProviders(_ parts: [(provider: String, count: Double)]) -> Set<String> {
         var sums: [String: Double] = [:]
         for (provider, count) in parts { sums[provider, default: 0] += count }
         let order = sums.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
@@ -123,7 +123,7 @@ struct Metrics {
             let first = journal.copies.filter { $0.alive && !$0.lost }.map(\.node).min()
             return journal.owner == nil && first ?? facts.name < facts.name
         }
-        queue.leaveOut(others.reduce(0) { $0 + $1.unfinished })
+        queue.subtractDoubleCounted(others.reduce(0) { $0 + $1.unfinished })
         return queue
     }
 
@@ -149,7 +149,7 @@ struct Metrics {
         addSample("baton_queue_oldest_seconds", [("state", "due")], queue.oldestDueSeconds ?? 0)
     }
 
-    private mutating func addOutcome(_ view: StatusAnswer) {
+    private mutating func addRecentMailFlow(_ view: StatusAnswer) {
         guard let outcome = view.outcome, let flow = view.flow?.all else { return }
         addHeader("baton_accepted_ratio", "gauge", "Fraction of the last minute's submissions that were not deferred.")
         addSample("baton_accepted_ratio", [], outcome.acceptedShare)
@@ -198,11 +198,11 @@ struct Metrics {
                     limit.used / limit.limit)
             }
         }
-        addUpstreamTrouble(status.upstreams)
+        addUpstreamFailures(status.upstreams)
         addTrust(status.trust)
     }
 
-    private mutating func addUpstreamTrouble(_ upstreams: [UpstreamStatus]) {
+    private mutating func addUpstreamFailures(_ upstreams: [UpstreamStatus]) {
         addHeader("baton_upstream_failure_ratio", "gauge", "Fraction of a failing upstream's transactions that fail.")
         for upstream in upstreams {
             addSample(
@@ -248,7 +248,7 @@ struct Metrics {
     /// Trust scores (0 to 100) of the upstream and provider pairs with bad results. Fully trusted pairs are omitted.
     private mutating func addTrust(_ pairs: [NodeStatus.PairTrust]) {
         addHeader("baton_trust", "gauge", "Trust score of an upstream at a mailbox provider, 0 to 100; omitted at 100.")
-        let named = Metrics.largestLabels(pairs.map { ($0.provider, Double(100 - $0.trust)) })
+        let named = Metrics.topProviders(pairs.map { ($0.provider, Double(100 - $0.trust)) })
         var lowest: [String: [String: Int]] = [:]
         for pair in pairs {
             let provider = named.contains(pair.provider) ? pair.provider : "other"
@@ -305,7 +305,7 @@ struct Metrics {
         addHeader("baton_degraded", "gauge", "Whether the verdict of baton status is degraded, as seen by this node.")
         addSample("baton_degraded", [], view.verdict == .degraded ? 1 : 0)
         addHeader("baton_smtp_connections", "gauge", "Open SMTP client connections.")
-        addSample("baton_smtp_connections", [], Double(facts.clientConnections))
+        addSample("baton_smtp_connections", [], Double(facts.clientConnectionCount))
         addHeader("baton_disk_free_bytes", "gauge", "Free space of the data directory's file system.")
         addSample("baton_disk_free_bytes", [], Double(status.diskFree.bytes))
         if !facts.certificates.isEmpty {
@@ -322,8 +322,8 @@ struct Metrics {
             addHeader(
                 "baton_tls_handshakes_total", "counter", "TLS handshakes started by clients, by result.")
             let results = [
-                ("done", facts.handshakes.succeeded), ("failed", facts.handshakes.failed),
-                ("refused", facts.handshakes.refused),
+                ("done", facts.handshakes.succeededCount), ("failed", facts.handshakes.failedCount),
+                ("refused", facts.handshakes.refusedCount),
             ]
             for (result, count) in results {
                 addSample("baton_tls_handshakes_total", [("result", result)], Double(count))
@@ -335,12 +335,12 @@ struct Metrics {
         addHeader("baton_build_info", "gauge", "Always 1; the version is the label.")
         addSample("baton_build_info", [("version", BatonVersion.current)], 1)
         addHeader("baton_uptime_seconds", "gauge", "Seconds since the process started.")
-        addSample("baton_uptime_seconds", [], facts.upFor.inSeconds)
+        addSample("baton_uptime_seconds", [], facts.uptime.inSeconds)
     }
 
     // MARK: The format
 
-    private static let bounds: [Duration] = [
+    private static let histogramBucketBounds: [Duration] = [
         .milliseconds(1), .microseconds(2500), .milliseconds(5), .milliseconds(10), .milliseconds(25),
         .milliseconds(50),
         .milliseconds(100), .milliseconds(250), .milliseconds(500), .seconds(1), .milliseconds(2500), .seconds(5),
@@ -349,8 +349,8 @@ struct Metrics {
 
     private mutating func addHistogram(_ name: String, _ help: String, _ histogram: Histogram) {
         addHeader(name, "histogram", help)
-        for bound in Metrics.bounds {
-            addSample(name + "_bucket", [("le", number(bound.inSeconds))], Double(histogram.countAtMost(bound)))
+        for bound in Metrics.histogramBucketBounds {
+            addSample(name + "_bucket", [("le", formatNumber(bound.inSeconds))], Double(histogram.countAtMost(bound)))
         }
         addSample(name + "_bucket", [("le", "+Inf")], Double(histogram.count))
         addSample(name + "_sum", [], histogram.sum)
@@ -366,10 +366,10 @@ struct Metrics {
         if !labels.isEmpty {
             text += "{" + labels.map { "\($0)=\($1.prometheusQuoted)" }.joined(separator: ",") + "}"
         }
-        text += " \(number(value))\n"
+        text += " \(formatNumber(value))\n"
     }
 
-    private func number(_ value: Double) -> String {
+    private func formatNumber(_ value: Double) -> String {
         value == value.rounded() && abs(value) < 1e15 ? String(Int64(value)) : String(value)
     }
 }

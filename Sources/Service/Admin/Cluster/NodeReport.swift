@@ -8,7 +8,7 @@ extension StatusAnswer {
     init(_ status: NodeStatus, _ facts: NodeFacts) {
         self.init(
             status, of: ReplicaID(node: facts.name, disk: facts.disk), cluster: facts.cluster,
-            replicas: facts.replicas, upFor: facts.upFor)
+            replicas: facts.replicaCount, upFor: facts.uptime)
         nodes[0].add(facts, at: status.time)
         problems += ProblemAnswer.refusals(facts) + ProblemAnswer.packetLoss(facts)
     }
@@ -17,7 +17,7 @@ extension StatusAnswer {
 extension StatusAnswer.NodeAnswer {
     fileprivate mutating func add(_ facts: NodeFacts, at time: WallTime) {
         syncP99Seconds = facts.syncTime.count > 0 ? facts.syncTime.quantile(0.99).inSeconds : nil
-        clientConnections = facts.clientConnections
+        clientConnections = facts.clientConnectionCount
         drain = facts.drain
         clockCorrectionSeconds = facts.clockCorrection?.inSeconds
         timeAgreed = facts.isTimeAgreed

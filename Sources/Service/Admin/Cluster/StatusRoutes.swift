@@ -34,11 +34,11 @@ extension AdminAPI {
         -> EventsAnswer
     {
         let me = await services.state.facts().name
-        let after = try AdminAPI.cursor(parameters[.after] ?? "")
+        let after = try AdminAPI.parseEventCursor(parameters[.after] ?? "")
         let own = await features.node.events(after: after[me] ?? 0)
         var all = EventsAnswer(events: own, cursor: "", silent: [])
         if !isLocal(request) {
-            let peers = await services.gather(
+            let peers = await services.gatherFromPeers(
                 Endpoints.clusterEvents.query(parameters), timeout: PeerTimeout.quickQuery)
             for (_, answer) in peers.responses { all.events += answer.events }
             all.silent = peers.silent
@@ -48,13 +48,13 @@ extension AdminAPI {
         let newest = Dictionary(all.events.map { ($0.node, $0.sequence) }, uniquingKeysWith: max)
         let last = after.merging(newest) { _, new in new }
         all.cursor = last.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: ",")
-        let limit = try request.limit(otherwise: RequestLimits.listed)
+        let limit = try request.limit(otherwise: RequestLimits.maximumPageSize)
         all.events = Array(all.events.suffix(limit))
         return all
     }
 
     /// Parses a cursor such as `a=12,b=7`: for each node, the sequence number of the last event that was read.
-    private static func cursor(_ text: String) throws(ServiceError) -> [String: UInt64] {
+    private static func parseEventCursor(_ text: String) throws(ServiceError) -> [String: UInt64] {
         var result: [String: UInt64] = [:]
         for part in text.split(separator: ",") {
             let words = part.split(separator: "=")
@@ -69,7 +69,7 @@ extension AdminAPI {
 
 extension Features {
     /// The status of all nodes, within a second (`commands.md`, 'baton status').
-    func clusterStatus(reach: Reach) async -> StatusAnswer {
+    func clusterStatus(reach: QueryScope) async -> StatusAnswer {
         let (own, members) = await ownReport(status())
         guard reach == .cluster else { return StatusMerge(own).answer }
         let now = await services.state.systemTime()
@@ -85,7 +85,7 @@ extension Features {
             offsets[node] = (time - (now + took / 2)).inSeconds - correction
         }
         var all = StatusMerge(
-            own, others: reports.map(\.answer), silent: answered.silent, clockOffsets: offsets
+            own, others: reports.map(\.answer), silent: answered.unresponsiveNodes, clockOffsets: offsets
         ).answer
         all.peers = nil
         return all

@@ -6,15 +6,15 @@ internal import Routing
 internal import SMTP
 
 extension AdminAPI {
-    func explain(_ parameters: Query<RouteParameter>) async throws(ServiceError) -> ExplainAnswer {
-        let (subject, from) = try AdminAPI.subject(parameters)
+    func explainRoute(_ parameters: Query<RouteParameter>) async throws(ServiceError) -> ExplainAnswer {
+        let (subject, from) = try AdminAPI.parseRouteSubject(parameters)
         return await ExplainAnswer(
             features.node.explain(subject), from: from, to: subject.recipient.description,
-            rewrite: features.node.rewrite(of: subject), node: services.state.facts().name)
+            rewrite: features.node.rewriteDescription(of: subject), node: services.state.facts().name)
     }
 
     /// Builds the hypothetical message from the query parameters. `from` is its sender as the response shows it.
-    private static func subject(
+    private static func parseRouteSubject(
         _ parameters: Query<RouteParameter>
     ) throws(ServiceError) -> (subject: RouteSubject, from: String) {
         func address(_ text: String, _ name: String) throws(ServiceError) -> Address {
@@ -80,7 +80,7 @@ extension AdminAPI {
         // Gossip spreads the reset of trust, but each node has to clear its own recent results.
         if !isLocal(request) {
             let endpoint = upstream.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
-            _ = await services.gather(endpoint.appending(parameters), timeout: PeerTimeout.command)
+            _ = await services.gatherFromPeers(endpoint.appending(parameters), timeout: PeerTimeout.command)
         }
         await audit(.init((upstream ?? "all") + (provider.map { " at \($0)" } ?? "")), request)
         var answers: [TrustAnswer] = []

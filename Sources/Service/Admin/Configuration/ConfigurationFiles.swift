@@ -34,7 +34,7 @@ package actor ConfigurationFiles {
     package typealias Activation = @Sendable (Configuration, _ isCheck: Bool) async throws -> ReloadOutcome
 
     /// The content of `FILE.rollback`: the configuration that the last `config apply` replaced.
-    private struct Undo: Codable {
+    private struct RollbackRecord: Codable {
         private enum CodingKeys: String, CodingKey {
             case revision, written
             case previous = "former"
@@ -49,13 +49,13 @@ package actor ConfigurationFiles {
     private let handle: RelayHandle
     private var activate: Activation = { _, _ in throw ReloadRefusal(text: "the node is starting, try again") }
     /// The configuration that was last loaded. If the operator edits the files in place, a rollback has only this copy.
-    private var running: ConfigurationSnapshot
+    private var loadedSnapshot: ConfigurationSnapshot
     private var lastTask: Task<Void, Never>?
     /// The configuration that this node is rolling out, by digest. The other nodes fetch it from here.
-    private(set) var offered: [String: ConfigurationSnapshot] = [:]
+    private(set) var offeredSnapshotsByDigest: [String: ConfigurationSnapshot] = [:]
 
     package init(path: String, _ handle: RelayHandle) {
-        (self.path, self.handle, running) = (path, handle, Self.snapshot(at: path))
+        (self.path, self.handle, loadedSnapshot) = (path, handle, Self.snapshot(at: path))
     }
 
     package func start(activate: @escaping Activation) { self.activate = activate }
@@ -66,7 +66,7 @@ package actor ConfigurationFiles {
     package func reload() async -> Result<ReloadOutcome, ReloadRefusal> { await runSerially { await self.load() } }
 
     func perform(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
-        await runSerially { await self.change(step, new) }
+        await runSerially { await self.applyStep(step, new) }
     }
 
     /// Makes a configuration available to peers, and returns its digest. Files that the request lacks are read locally.
@@ -75,28 +75,30 @@ package actor ConfigurationFiles {
         new.files.merge(try ConfigurationText(Array(new.text)).readFiles(beside: path)) { given, _ in given }
         let parts = [new.text] + new.files.sorted { $0.key < $1.key }.map(\.value)
         let digest = hexadecimal(SHA256.hash(parts.flatMap { SHA256.hash(Array($0)) }))
-        guard offered.isEmpty else { throw Self.concurrentChange }
-        offered[digest] = new
+        guard offeredSnapshotsByDigest.isEmpty else { throw Self.concurrentChangeError }
+        offeredSnapshotsByDigest[digest] = new
         return digest
     }
 
-    func withdrawOffer() { offered = [:] }
+    func withdrawOffer() { offeredSnapshotsByDigest = [:] }
 
     /// How long another node may take for a step. Reading a large table of aliases takes seconds.
     var stepTimeout: Duration {
-        let snapshots = [running, Self.snapshot(at: path), undo?.previous ?? .init()] + offered.values
+        let snapshots =
+            [loadedSnapshot, Self.snapshot(at: path), rollbackRecord?.previous ?? .init()]
+            + offeredSnapshotsByDigest.values
         let bytes = snapshots.map { $0.files.values.reduce($0.text.count) { $0 + $1.count } }.max() ?? 0
         return .seconds(12 + 4 * (bytes >> 20))
     }
 
-    var revision: ConfigurationRevision { undo?.revision ?? .init() }
+    var revision: ConfigurationRevision { rollbackRecord?.revision ?? .init() }
 
     /// The content of the rollback file. A damaged file counts as missing, so that it cannot block further changes.
-    private var undo: Undo? {
-        (try? readFile(path + ".rollback")).flatMap { try? JSONDecoder().decode(Undo.self, from: Data($0)) }
+    private var rollbackRecord: RollbackRecord? {
+        (try? readFile(path + ".rollback")).flatMap { try? JSONDecoder().decode(RollbackRecord.self, from: Data($0)) }
     }
 
-    private static let concurrentChange = ServiceError(
+    private static let concurrentChangeError = ServiceError(
         "another config apply ran at the same time; try again", .conflict)
 
     private func runSerially<Value: Sendable>(_ work: @escaping @Sendable () async -> Value) async -> Value {
@@ -118,7 +120,7 @@ package actor ConfigurationFiles {
         do {
             let snapshot = Self.snapshot(at: path)
             let outcome = try await activate(try Self.requireValid(Configuration.load(path: path)), false)
-            running = snapshot
+            loadedSnapshot = snapshot
             return .success(outcome)
         } catch {
             handle.recordFailedReload("\(error)")
@@ -126,18 +128,18 @@ package actor ConfigurationFiles {
         }
     }
 
-    private static func requireValid(_ reading: Configuration.Reading) throws -> Configuration {
+    private static func requireValid(_ reading: Configuration.LoadResult) throws -> Configuration {
         if let configuration = reading.configuration { return configuration }
         throw ReloadRefusal(text: reading.errors.map(\.description).joined(separator: "; "))
     }
 
-    private func change(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
+    private func applyStep(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
         var (answer, staged) = (ConfigurationAnswer.Node(node, .valid), StagedFiles(node: node))
         defer { staged.discard() }
         do {
             if step.action != .reload { try stage(step, new, &staged, &answer) }
             let drafts = Dictionary(staged.files.map { ($0.path, $0.draft) }) { $1 }
-            let reading = Configuration.$drafts.withValue(drafts) { Configuration.load(path: path) }
+            let reading = Configuration.$draftFilesByPath.withValue(drafts) { Configuration.load(path: path) }
             answer.warnings += reading.warnings.map(\.description)
             let configuration = try Self.requireValid(reading)
             guard new == nil || configuration.cluster.name == handle.configuration.cluster.name else {
@@ -145,13 +147,13 @@ package actor ConfigurationFiles {
                     "cluster.name: the node's data belongs to \(handle.configuration.cluster.name); keep that name")
             }
             if step.isCheck {
-                answer.restart = try await activate(configuration, true).restart
+                answer.restart = try await activate(configuration, true).keysNeedingRestart
                 return answer
             }
             try staged.commit()
             let outcome = try await load().get()
-            (answer.changed, answer.restart) = (outcome.changed, outcome.restart)
-            answer.state = outcome.changed.isEmpty && answer.difference.isEmpty ? .unchanged : .changed
+            (answer.changed, answer.restart) = (outcome.changedKeys, outcome.keysNeedingRestart)
+            answer.state = outcome.changedKeys.isEmpty && answer.difference.isEmpty ? .unchanged : .changed
         } catch {
             let remedy = (error as? FileError).map {
                 $0.isDiskFull
@@ -169,26 +171,26 @@ package actor ConfigurationFiles {
         _ step: ConfigurationStep, _ new: ConfigurationSnapshot?, _ staged: inout StagedFiles,
         _ answer: inout ConfigurationAnswer.Node
     ) throws {
-        let undo = undo.flatMap { $0.revision.digest == step.revision.digest ? $0 : nil }
+        let undo = rollbackRecord.flatMap { $0.revision.digest == step.revision.digest ? $0 : nil }
         guard let source = new ?? undo?.previous else { return }
-        if new != nil, revision.number >= step.revision.number { throw Self.concurrentChange }
+        if new != nil, revision.number >= step.revision.number { throw Self.concurrentChangeError }
         guard path != Configuration.environmentPath else {
             throw ServiceError("this node has no configuration file; change its BATON_ variables and restart it")
         }
-        if let problem = unreadable(path) { throw ServiceError(problem) }
+        if let problem = unreadableReason(path) { throw ServiceError(problem) }
         let disk = Self.snapshot(at: path)
         let given = try ConfigurationText(Array(source.text))
         // A rollback keeps local settings that were edited since the change.
         let isExact = new == nil && disk.text == undo?.written
         let merged = isExact ? given : try ConfigurationText(Array(disk.text)).adoptingSharedSettings(of: given)
         let text = Data(merged.bytes)
-        answer.difference = try ConfigurationText(Array(running.text)).difference(to: merged)
+        answer.difference = try ConfigurationText(Array(loadedSnapshot.text)).difference(to: merged)
         if new != nil, [node, nil].contains(given.nodeName) {
             answer.warnings = merged.difference(to: given).compactMap { $0.removing(prefix: "+ ") }
                 .map { "\($0) was not applied, because it is a local setting" }
         }
         // When an interrupted run is retried, keep the rollback copies of the files that it already replaced.
-        var former = ConfigurationSnapshot(text: running.text, files: undo?.previous.files ?? [:])
+        var former = ConfigurationSnapshot(text: loadedSnapshot.text, files: undo?.previous.files ?? [:])
         var writes: [(path: String, content: Data)] = []
         for file in Set(merged.namedFiles).sorted(by: { $0.path < $1.path }) {
             guard let content = source.files[file.path], let target = file.location(beside: path) else { continue }
@@ -197,13 +199,13 @@ package actor ConfigurationFiles {
             if existing != content { writes.append((target, content)) }
             let old =
                 existing == content && new != nil && step.origin == node
-                ? running.files[file.path] ?? existing : existing
+                ? loadedSnapshot.files[file.path] ?? existing : existing
             guard old != content else { continue }
             former.files[file.path] = old
             answer.difference.append(old == nil ? "+ file \(file.path)" : "~ file \(file.path)")
         }
-        if new != nil, text != running.text || !answer.difference.isEmpty {
-            let record = Undo(revision: step.revision, written: text, previous: former)
+        if new != nil, text != loadedSnapshot.text || !answer.difference.isEmpty {
+            let record = RollbackRecord(revision: step.revision, written: text, previous: former)
             writes.insert((path + ".rollback", try JSONEncoder().encode(record)), at: 0)
         }
         if text != disk.text { writes.append((path, text)) }

@@ -20,9 +20,9 @@ extension AdminAPI {
         if isPeer { throw ServiceError("a node cannot be reloaded by another node", .forbidden) }
         switch try await configurationFiles().reload() {
         case .success(let outcome):
-            let keys = outcome.changed.joined(separator: ", ")
+            let keys = outcome.changedKeys.joined(separator: ", ")
             await audit(.init(keys.isEmpty ? "no changes" : keys), request)
-            return ReloadAnswer(changed: outcome.changed, restart: outcome.restart)
+            return ReloadAnswer(changed: outcome.changedKeys, restart: outcome.keysNeedingRestart)
         case .failure(let refusal):
             throw ServiceError("the old configuration stays in effect: \(refusal.text)", .conflict)
         }
@@ -41,7 +41,7 @@ extension AdminAPI {
         let files = try configurationFiles()
         var step = ConfigurationStep(action: action, origin: files.node)
         if action != .reload {
-            let peers = await services.gather(Endpoints.configurationRevision, timeout: .seconds(3))
+            let peers = await services.gatherFromPeers(Endpoints.configurationRevision, timeout: .seconds(3))
             step.revision = peers.responses.map(\.answer).reduce(await files.revision) {
                 $1.number > $0.number ? $1 : $0
             }
@@ -49,7 +49,7 @@ extension AdminAPI {
         if action == .rollback, step.revision.digest.isEmpty {
             throw ServiceError("nothing to roll back: no reachable node has a record of a config apply", .conflict)
         }
-        guard action == .apply else { return await coordinate(step, files, body, request) }
+        guard action == .apply else { return await validateAndRollOut(step, files, body, request) }
         guard let text = body.text else { throw ServiceError("text: expected the text of a configuration file") }
         do {
             step.revision.number &+= 1
@@ -57,12 +57,12 @@ extension AdminAPI {
         } catch let problem as ConfigurationProblem {
             throw ServiceError("text: \(problem)")
         }
-        let answer = await coordinate(step, files, body, request)
+        let answer = await validateAndRollOut(step, files, body, request)
         await files.withdrawOffer()
         return answer
     }
 
-    private func coordinate(
+    private func validateAndRollOut(
         _ check: ConfigurationStep, _ files: ConfigurationFiles, _ body: ConfigurationRequest, _ request: RoutedRequest
     ) async -> ConfigurationAnswer {
         let members = await services.otherNodes()
@@ -73,7 +73,7 @@ extension AdminAPI {
         let settings = Set(
             checked.nodes.flatMap(\.difference).map { String($0.dropFirst(2).prefix { $0 != ":" }.prefix(100)) })
         let nodes = checked.nodes.filter { $0.state == .valid }.map(\.name)
-        let subject = settings.isEmpty ? "" : AuditedChange.list(settings.sorted()) + " "
+        let subject = settings.isEmpty ? "" : AuditedChange.abbreviatedList(settings.sorted()) + " "
         await audit(.init("\(subject)on \(nodes.joined(separator: ", "))"), request)
         var step = check
         step.isCheck = false
@@ -84,12 +84,13 @@ extension AdminAPI {
         -> [ConfigurationAnswer.Node]
     {
         let request = Endpoints.configurationStep.request(step)
-        async let own = files.perform(step, step.action == .apply ? files.offered[step.revision.digest] : nil)
+        async let own = files.perform(
+            step, step.action == .apply ? files.offeredSnapshotsByDigest[step.revision.digest] : nil)
         let peers = await services.askPeers(request, members, files.stepTimeout)
         let others: [ConfigurationAnswer.Node] = peers.answers.map { peer in
             peer.response.decode() ?? .init(peer.node, .missed, error: "it failed with status \(peer.response.status)")
         }
-        return await [own] + others + peers.silent.map { .init($0, .missed, error: "no response") }
+        return await [own] + others + peers.unresponsiveNodes.map { .init($0, .missed, error: "no response") }
     }
 
     /// Performs a step for a peer. Fetches the configuration from that peer, because a request between nodes is too small for it.

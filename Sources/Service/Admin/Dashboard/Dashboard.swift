@@ -8,7 +8,7 @@ enum Dashboard {
     ]
 
     /// Mail is shown in the frame `preview.html`, which may use inline styles and images, but can neither run nor load anything.
-    private static let policies = [
+    private static let contentSecurityPolicies = [
         "/index.html":
             "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; "
             + "frame-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -18,13 +18,15 @@ enum Dashboard {
     ]
 
     /// Returns nil if the path is not one of the dashboard's files.
-    static func answer(_ path: String) -> HTTPResponse? {
+    static func fileResponse(_ path: String) -> HTTPResponse? {
         let path = path == "/" ? "/index.html" : path
         guard let text = baton_dashboard_file(path),
             let type = contentTypes.first(where: { path.hasSuffix($0.key) })?.value
         else { return nil }
         var response = HTTPResponse(contentType: "\(type); charset=utf-8", body: Array(String(cString: text).utf8))
-        if let policy = policies[path] { response.headers.append((name: "Content-Security-Policy", value: policy)) }
+        if let policy = contentSecurityPolicies[path] {
+            response.headers.append((name: "Content-Security-Policy", value: policy))
+        }
         return response
     }
 }

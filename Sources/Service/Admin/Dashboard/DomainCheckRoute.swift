@@ -8,14 +8,14 @@ internal import SenderDomains
 
 extension AdminAPI {
     func checkDomain(_ request: RoutedRequest) async throws(ServiceError) -> DomainAnswer {
-        guard let domain = asciiDomain(request.parameter), isDomainName(domain), domain.contains(bytes: ".") else {
-            throw ServiceError("expected a domain such as example.net, got \(request.parameter)")
+        guard let domain = asciiDomain(request.pathParameter), isDomainName(domain), domain.contains(bytes: ".") else {
+            throw ServiceError("expected a domain such as example.net, got \(request.pathParameter)")
         }
-        let sending = try await self.sending(request, [.domain: domain])
+        let sending = try await self.sendingSetup(request, [.domain: domain])
         let settings = DNSSettings(servers: services.process.currentConfiguration.dns.settings.servers)
         do {
             // A new resolver has no cache, so a record that was just published is found.
-            return try await DNSResolver.temporary(settings) { resolver, _ in
+            return try await DNSResolver.withTemporaryResolver(settings) { resolver, _ in
                 var check = DomainCheck(
                     domain, sending,
                     lookUp: { (name, type) async throws(DNSError) in try await resolver.lookUp(name, type) })

@@ -8,7 +8,7 @@ extension AdminAPI {
     func listeners(_ request: RoutedRequest) async -> ListenersAnswer {
         let own = ListenersAnswer.Node(services.process.currentConfiguration, await services.state.facts().certificates)
         guard !isLocal(request) else { return ListenersAnswer(nodes: [own], silent: []) }
-        let peers = await services.gather(Endpoints.listeners, timeout: PeerTimeout.listing)
+        let peers = await services.gatherFromPeers(Endpoints.listeners, timeout: PeerTimeout.listing)
         let nodes = [own] + peers.responses.flatMap(\.answer.nodes)
         return ListenersAnswer(nodes: nodes.sorted { $0.name < $1.name }, silent: peers.silent)
     }

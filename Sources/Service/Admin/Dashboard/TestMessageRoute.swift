@@ -20,7 +20,7 @@ extension AdminAPI {
     private func queueTestMessage(_ body: TestMessageRequest, mayForward: Bool) async throws(ServiceError)
         -> TestMessageAnswer
     {
-        let (sender, recipient) = (try Self.address(body.from, "from"), try Self.address(body.to, "to"))
+        let (sender, recipient) = (try Self.parseAddress(body.from, "from"), try Self.parseAddress(body.to, "to"))
         let mail = RequestedMail(testFrom: sender, to: recipient, at: await services.state.time())
         switch await services.process.pipeline.submit(mail).answer {
         case .queued(let id): return TestMessageAnswer(id: id.description)
@@ -35,7 +35,7 @@ extension AdminAPI {
         }
     }
 
-    private static func address(_ text: String?, _ field: String) throws(ServiceError) -> Address {
+    private static func parseAddress(_ text: String?, _ field: String) throws(ServiceError) -> Address {
         guard let text else { throw ServiceError("\(field): expected an address such as ann@example.net") }
         return Address(parsed: Array(try Parse.mailbox(text, field).utf8))
     }
@@ -54,7 +54,7 @@ extension RequestedMail {
             Envelope(reversePath: sender, recipients: [recipient], body: .sevenBit),
             key: SendingKey(name: "", secret: "", accessKeyID: nil, senders: ["*"], by: "", at: now),
             originators: Originators(ofStuffed: content), client: "127.0.0.1", identity: .digest(randomBytes(16)),
-            next: { unread.withLock { $0.take() } })
+            nextChunk: { unread.withLock { $0.take() } })
         needsUnsuppressedRecipient = true
     }
 }

@@ -10,8 +10,9 @@ internal import SenderDomains
 /// Checks SPF, DKIM and DMARC of one domain that this node sends for.
 struct DomainExamination: Sendable {
     /// RFC 2606 and RFC 6762. Only a private name server can have their records.
-    private static let reserved = "test example invalid localhost local example.com example.net example.org".split(
-        bytes: " ")
+    private static let reservedDomains = "test example invalid localhost local example.com example.net example.org"
+        .split(
+            bytes: " ")
 
     let domain: String
     /// SPF concerns only envelope senders, and DMARC only `From` addresses. `dkim-unpublished` covers the managed keys.
@@ -29,31 +30,32 @@ struct DomainExamination: Sendable {
         let isPublicDNS = configuration.dns.settings.servers.isEmpty
         return checks.filter { domain, _ in
             isDomainName(domain) && domain.contains(bytes: ".")
-                && !(isPublicDNS && reserved.contains { ("." + domain).hasSuffix("." + $0) })
+                && !(isPublicDNS && reservedDomains.contains { ("." + domain).hasSuffix("." + $0) })
         }.map { DomainExamination(domain: $0, checks: $1) }
     }
 
     /// The worst finding. What may be right after all, such as a missing policy, is only a warning.
-    func line(of relay: RelayHandle) async -> ExaminationAnswer.Line {
-        let sending = SendingAnswer(nodes: await relay.sending(of: domain).map { [$0] } ?? [], silent: [])
+    func worstFinding(of relay: RelayHandle) async -> ExaminationAnswer.Line {
+        let sending = SendingAnswer(nodes: await relay.sendingSetup(of: domain).map { [$0] } ?? [], silent: [])
         let settings = DNSSettings(servers: relay.currentConfiguration.dns.settings.servers)
         let lines: [DomainAnswer.Line]
         do {
-            lines = try await DNSResolver.temporary(settings) { resolver, _ in
+            lines = try await DNSResolver.withTemporaryResolver(settings) { resolver, _ in
                 var check = DomainCheck(
                     domain, sending,
                     lookUp: { (name, type) async throws(DNSError) in try await resolver.lookUp(name, type) })
                 await check.checkAuthentication()
-                return check.lines.filter { checks.contains($0.check) }
+                return check.findings.filter { checks.contains($0.check) }
             }
         } catch {
-            return relay.line(.warn, "domain", "\(domain): unknown: \(error)")
+            return relay.finding(.warn, "domain", "\(domain): unknown: \(error)")
         }
         guard let worst = lines.last(where: { $0.certain == true }) ?? lines.last(where: { $0.result != .pass }) else {
-            return relay.line(.pass, "domain", "\(domain) passes \(checks.sorted().map { $0.uppercased() }.listed())")
+            return relay.finding(
+                .pass, "domain", "\(domain) passes \(checks.sorted().map { $0.uppercased() }.listed())")
         }
         let record = worst.record == nil ? "" : " the record from baton domain check \(domain)"
-        return relay.line(
+        return relay.finding(
             worst.certain == true ? .fail : .warn, "domain",
             "\(worst.check.uppercased()) of \(domain): \(worst.text)\(record)")
     }

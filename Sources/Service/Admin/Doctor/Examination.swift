@@ -7,25 +7,26 @@ internal import Primitives
 /// the clock of the node that received the request.
 extension AdminAPI {
     func examination(_ request: RoutedRequest) async -> ExaminationAnswer {
-        let own = await features.node.examine() + (features.examination?.dnsLines() ?? [])
+        let own = await features.node.examine() + (features.examination?.refreshDNSFindings() ?? [])
         guard !isLocal(request) else { return ExaminationAnswer(lines: own, silent: []) }
-        let peers = await services.gather(Endpoints.examination, timeout: PeerTimeout.examination)
+        let peers = await services.gatherFromPeers(Endpoints.examination, timeout: PeerTimeout.examination)
         let others = peers.responses.flatMap(\.answer.lines)
         let all = await features.clusterStatus(reach: .cluster)
         let lines =
-            own + others + AdminAPI.clocks(all)
+            own + others + AdminAPI.clockFindings(all)
             + peers.silent.map { silent in
                 .init(
-                    silent, .fail, "answer", "does not respond to \(all.from): is it running? \(address(silent, all))")
+                    silent, .fail, "answer",
+                    "does not respond to \(all.from): is it running? \(addressHint(silent, all))")
             }
         return ExaminationAnswer(lines: lines.sorted { $0.node < $1.node }, silent: peers.silent)
     }
 
-    private func address(_ node: String, _ status: StatusAnswer) -> String {
+    private func addressHint(_ node: String, _ status: StatusAnswer) -> String {
         status.nodes.first { $0.name == node }.map { "address: \($0.address)" } ?? ""
     }
 
-    private static func clocks(_ status: StatusAnswer) -> [ExaminationAnswer.Line] {
+    private static func clockFindings(_ status: StatusAnswer) -> [ExaminationAnswer.Line] {
         status.nodes.compactMap { node in
             guard let offset = node.clockOffsetSeconds else { return nil }
             let far = Duration.seconds(abs(offset).rounded()).short

@@ -10,8 +10,8 @@ internal import Routing
 
 /// Checks the machine that a node runs on. Each check that blocks has its own thread.
 struct MachineExamination: Sendable {
-    private static let syncs = 20
-    private static let connectTimeout: Int32 = 3000
+    private static let syncSampleCount = 20
+    private static let connectTimeoutMilliseconds: Int32 = 3000
 
     private let configuration: Configuration
     private let syncTimes: Histogram
@@ -28,14 +28,20 @@ struct MachineExamination: Sendable {
     }
 
     /// Checks the upstreams in parallel, because one that does not respond takes three seconds.
-    func lines() async -> [ExaminationAnswer.Line] {
+    func runChecks() async -> [ExaminationAnswer.Line] {
         let places = configuration.upstreams.flatMap { upstream in upstream.addresses.map { (upstream, $0) } }
         return await withTaskGroup(of: (Int, [ExaminationAnswer.Line]).self) { group in
             group.addTask {
-                (-1, await onThread { [sync, space, files].compactMap { $0 } + certificates.map(line) + [hostname] })
+                (
+                    -1,
+                    await onThread {
+                        [diskSyncFinding, diskSpaceFinding, openFileLimitFinding].compactMap { $0 }
+                            + certificates.map(certificateFinding) + [hostnameFinding]
+                    }
+                )
             }
             for (index, (upstream, address)) in places.enumerated() {
-                group.addTask { (index, [await onThread { self.upstream(upstream, address) }]) }
+                group.addTask { (index, [await onThread { self.probeUpstream(upstream, address) }]) }
             }
             var all: [(Int, [ExaminationAnswer.Line])] = []
             for await found in group { all.append(found) }
@@ -43,114 +49,115 @@ struct MachineExamination: Sendable {
         }
     }
 
-    private func line(_ result: ExaminationAnswer.Result, _ check: String, _ text: String) -> ExaminationAnswer.Line {
+    private func finding(_ result: ExaminationAnswer.Result, _ check: String, _ text: String) -> ExaminationAnswer.Line
+    {
         ExaminationAnswer.Line(configuration.node.name, result, check, text)
     }
 
     // MARK: The disk
 
     /// Every acknowledgement waits for a sync, so the sync time decides the latency for clients.
-    private var sync: ExaminationAnswer.Line? {
+    private var diskSyncFinding: ExaminationAnswer.Line? {
         let path = configuration.node.dataDirectory + "/examination.tmp"
         let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { return line(.fail, "sync", "\(path): \(systemError())") }
+        guard descriptor >= 0 else { return finding(.fail, "sync", "\(path): \(systemError())") }
         defer {
             close(descriptor)
             unlink(path)
         }
         var times = Histogram()
         let block = [UInt8](repeating: 0x61, count: 4096)
-        for _ in 0..<MachineExamination.syncs {
+        for _ in 0..<MachineExamination.syncSampleCount {
             let began = Clock.instant()
             guard write(descriptor, block, block.count) == block.count, fdatasync(descriptor) == 0 else {
-                return line(.fail, "sync", "\(path): \(systemError())")
+                return finding(.fail, "sync", "\(path): \(systemError())")
             }
             times.record(Clock.instant() - began)
         }
         let p99 = times.quantile(0.99)
         let since = syncTimes.count > 0 ? "; p99 since startup \(syncTimes.quantile(0.99).short)" : ""
         let text = "4 KiB: median \(times.quantile(0.5).short), p99 \(p99.short)\(since)"
-        if p99 > .milliseconds(250) { return line(.fail, "sync", text + ": this delays every 250 reply") }
-        return line(p99 > .milliseconds(50) ? .warn : .pass, "sync", text)
+        if p99 > .milliseconds(250) { return finding(.fail, "sync", text + ": this delays every 250 reply") }
+        return finding(p99 > .milliseconds(50) ? .warn : .pass, "sync", text)
     }
 
-    private var space: ExaminationAnswer.Line {
+    private var diskSpaceFinding: ExaminationAnswer.Line {
         let share = status.diskTotal.bytes > 0 ? Double(status.diskFree.bytes) / Double(status.diskTotal.bytes) : 0
         let text = "\(status.diskFree) of \(status.diskTotal) free in \(configuration.node.dataDirectory)"
         if status.problems.contains(where: { $0.kind == .diskLow }) {
-            return line(.fail, "space", text + ": below node.minimumFree, so no mail is accepted")
+            return finding(.fail, "space", text + ": below node.minimumFree, so no mail is accepted")
         }
-        return line(share < 0.15 ? .warn : .pass, "space", text)
+        return finding(share < 0.15 ? .warn : .pass, "space", text)
     }
 
     /// The limit on file descriptors also limits connections.
-    private var files: ExaminationAnswer.Line {
+    private var openFileLimitFinding: ExaminationAnswer.Line {
         let allowed = OpenFiles.limit
-        let wanted = configuration.smtp.maximumConnections + configuration.filesBesideClients
+        let wanted = configuration.smtp.maximumConnections + configuration.reservedDescriptorCount
         let text = "\(allowed) open files allowed, up to \(wanted) needed"
-        guard allowed < wanted else { return line(.pass, "files", text) }
-        return line(.warn, "files", text + ": fewer clients can connect; raise LimitNOFILE= in the systemd unit")
+        guard allowed < wanted else { return finding(.pass, "files", text) }
+        return finding(.warn, "files", text + ": fewer clients can connect; raise LimitNOFILE= in the systemd unit")
     }
 
     /// Describes the certificate in use, and whether its file has been renewed since.
-    private func line(_ shown: PresentedCertificate) -> ExaminationAnswer.Line {
+    private func certificateFinding(_ shown: PresentedCertificate) -> ExaminationAnswer.Line {
         guard let onDisk = TLSCertificate(file: shown.file) else {
-            return line(.fail, "certificate", "\(shown.file) is no longer readable: the next start would fail")
+            return finding(.fail, "certificate", "\(shown.file) is no longer readable: the next start would fail")
         }
         let left = (shown.certificate.expiry ?? status.time) - status.time
         let names = shown.certificate.names.prefix(3).joined(separator: ", ")
         let text = "\(shown.file) (\(names)) " + (left > .zero ? "expires in \(left.short)" : "has expired")
         if onDisk.fingerprint != shown.certificate.fingerprint {
-            return line(.warn, "certificate", "\(text); the file holds another that is not loaded: see baton status")
+            return finding(.warn, "certificate", "\(text); the file holds another that is not loaded: see baton status")
         }
         let urgency = shown.certificate.urgency(at: status.time)
-        return line(urgency == .critical ? .fail : urgency == .warning ? .warn : .pass, "certificate", text)
+        return finding(urgency == .critical ? .fail : urgency == .warning ? .warn : .pass, "certificate", text)
     }
 
     // MARK: The network
 
     /// Many servers refuse a relay whose HELO name does not resolve, although RFC 5321 §4.1.4 forbids such a refusal.
-    private var hostname: ExaminationAnswer.Line {
+    private var hostnameFinding: ExaminationAnswer.Line {
         let name = configuration.smtp.hostname
         let reserved = [".invalid", ".test", ".example", ".localhost"]
         if reserved.contains(where: name.hasSuffix) {
-            return line(.pass, "name", "\(name) is reserved for testing and was not looked up")
+            return finding(.pass, "name", "\(name) is reserved for testing and was not looked up")
         }
         do throws(ResolveError) {
             let found = try SocketAddress.lookUp(name, port: 25)
-            return line(.pass, "name", "smtp.hostname \(name) resolves to \(found.first?.host ?? "an address")")
+            return finding(.pass, "name", "smtp.hostname \(name) resolves to \(found.first?.host ?? "an address")")
         } catch {
-            return line(.warn, "name", "smtp.hostname \(error); upstreams may reject this HELO name")
+            return finding(.warn, "name", "smtp.hostname \(error); upstreams may reject this HELO name")
         }
     }
 
-    private func upstream(_ upstream: Upstream, _ address: String) -> ExaminationAnswer.Line {
+    private func probeUpstream(_ upstream: Upstream, _ address: String) -> ExaminationAnswer.Line {
         guard let place = HostPort(text: address) else {
-            return line(.fail, "upstream", "\(upstream.name): \(address) is not a valid address")
+            return finding(.fail, "upstream", "\(upstream.name): \(address) is not a valid address")
         }
         let found: [SocketAddress]
         do throws(ResolveError) {
             found = try SocketAddress.lookUp(place.host, port: place.port)
         } catch {
-            return line(.fail, "upstream", "\(upstream.name): \(error)")
+            return finding(.fail, "upstream", "\(upstream.name): \(error)")
         }
         var last = "no address"
         for address in found {
             let began = Clock.instant()
-            switch greeting(of: address, isSilent: upstream.implicitTLS) {
+            switch readGreeting(of: address, isSilent: upstream.implicitTLS) {
             case .success(let said):
                 let words = "\(upstream.name): \(place) responded in \((Clock.instant() - began).short): \(said)"
-                return line(said.hasPrefix("2") || upstream.implicitTLS ? .pass : .fail, "upstream", words)
+                return finding(said.hasPrefix("2") || upstream.implicitTLS ? .pass : .fail, "upstream", words)
             case .failure(let failure): last = failure.text
             }
         }
-        return line(.fail, "upstream", "\(upstream.name): \(place): \(last)")
+        return finding(.fail, "upstream", "\(upstream.name): \(place): \(last)")
     }
 
     private struct Failure: Error { var text: String }
 
     /// Connects and reads the greeting, unless the server expects TLS first.
-    private func greeting(of address: SocketAddress, isSilent: Bool) -> Result<String, Failure> {
+    private func readGreeting(of address: SocketAddress, isSilent: Bool) -> Result<String, Failure> {
         let descriptor = socket(
             address.family, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue),
             0)
@@ -175,7 +182,7 @@ struct MachineExamination: Sendable {
 
     private func wait(_ descriptor: Int32, _ events: Int32) -> Bool {
         var poll = pollfd(fd: descriptor, events: Int16(events), revents: 0)
-        return Glibc.poll(&poll, 1, MachineExamination.connectTimeout) > 0
+        return Glibc.poll(&poll, 1, MachineExamination.connectTimeoutMilliseconds) > 0
     }
 }
 

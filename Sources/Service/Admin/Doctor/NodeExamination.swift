@@ -14,61 +14,62 @@ extension RelayHandle {
     private static let upstreamCheckTimeout = Duration.seconds(7)
 
     func examine() async -> [Line] {
-        let status = await RelaySource(relay: self).status()
+        let status = await RelayNodeState(relay: self).status()
         let machine = MachineExamination(
             currentConfiguration, syncTimes: syncTimes, status: status, certificates: await certificates())
-        return await peerLines() + machine.lines() + nameLines() + sessionLines() + mailLines(status) + spoolLines()
+        return await peerFindings() + machine.runChecks() + resolverFindings() + smtpSessionFindings()
+            + feedbackAndBounceFindings(status) + spoolFindings()
     }
 
-    func line(_ result: ExaminationAnswer.Result, _ check: String, _ text: String) -> Line {
+    func finding(_ result: ExaminationAnswer.Result, _ check: String, _ text: String) -> Line {
         Line(configuration.node.name, result, check, text)
     }
 
     /// - Parameter onlyStrangers: Omits the nodes of the cluster, for which `status` has problems of its own.
-    func peerLines(onlyStrangers: Bool = false) async -> [Line] {
+    func peerFindings(onlyStrangers: Bool = false) async -> [Line] {
         await peers().connections.filter { !onlyStrangers || $0.id == nil }.map { peer in
-            line(
+            finding(
                 peer.hasOutgoingConnection && peer.hasIncomingConnection ? .pass : .fail, "peer",
                 PeerDescription(peer, from: configuration.node.name).text)
         }
     }
 
-    func nameLines() async -> [Line] {
-        switch await examineNames() {
+    func resolverFindings() async -> [Line] {
+        switch await testNameResolution() {
         case nil: []
-        case .success(let words): [line(.pass, "mx", words)]
-        case .failure(let failure): [line(.fail, "mx", "direct delivery cannot work: \(failure.text)")]
+        case .success(let words): [finding(.pass, "mx", words)]
+        case .failure(let failure): [finding(.fail, "mx", "direct delivery cannot work: \(failure.text)")]
         }
     }
 
-    func spoolLines() async -> [Line] {
+    func spoolFindings() async -> [Line] {
         let ports = await smtpAddresses().compactMap(\.port)
-        return await onThread { SpoolExamination().result(listening: ports) }.map { [line($0.0, "sendmail", $0.1)] }
+        return await onThread { SpoolExamination().result(listening: ports) }.map { [finding($0.0, "sendmail", $0.1)] }
             ?? []
     }
 
     /// What only real mail can show.
-    private func mailLines(_ status: NodeStatus) -> [Line] {
+    private func feedbackAndBounceFindings(_ status: NodeStatus) -> [Line] {
         let feedback = currentConfiguration.upstreams.filter { $0.feedback != nil }.map(\.name).map { name in
             let problem = status.problems.first {
                 [.feedbackFailing, .upstreamSilent].contains($0.kind) && $0.subject == name
             }
             if let problem {
-                return line(problem.kind == .feedbackFailing ? .fail : .warn, "feedback", problem.summary)
+                return finding(problem.kind == .feedbackFailing ? .fail : .warn, "feedback", problem.summary)
             }
             return status.upstreams.contains { $0.name == name && $0.untested?.contains("feedback") == true }
-                ? line(.warn, "feedback", "\(name): untested, because no report on this node's mail has arrived yet")
-                : line(.pass, "feedback", "\(name): its reports arrive and match")
+                ? finding(.warn, "feedback", "\(name): untested, because no report on this node's mail has arrived yet")
+                : finding(.pass, "feedback", "\(name): its reports arrive and match")
         }
         let dropped = status.problems.filter { $0.kind == .bouncesDropped }
-        return feedback + dropped.map { line(.fail, "bounces", "\($0.summary): \($0.says ?? "")") }
+        return feedback + dropped.map { finding(.fail, "bounces", "\($0.summary): \($0.remoteReply ?? "")") }
     }
 
     /// Checks the relay hosts in parallel, because one that does not respond takes its full timeout.
-    private func sessionLines() async -> [Line] {
+    private func smtpSessionFindings() async -> [Line] {
         await withTaskGroup(of: [Line].self) { group in
             for upstream in currentConfiguration.upstreams where upstream.kind == .smtp {
-                group.addTask { await self.sessionLines(of: upstream) }
+                group.addTask { await self.smtpSessionFindings(of: upstream) }
             }
             var lines: [Line] = []
             for await found in group { lines += found }
@@ -76,19 +77,19 @@ extension RelayHandle {
         }
     }
 
-    private func sessionLines(of upstream: Upstream) async -> [Line] {
+    private func smtpSessionFindings(of upstream: Upstream) async -> [Line] {
         let (name, title) = (upstream.name, upstream.login == nil ? "session" : "login")
         let (result, senders) = await check(upstream, timeLimit: Self.upstreamCheckTimeout)
         switch result {
         case .failure(let failure):
             let advice = upstream.likelyMistake(behind: failure).map { "; \($0)" } ?? ""
-            return [line(.fail, title, "\(name): \(failure)\(advice)")]
+            return [finding(.fail, title, "\(name): \(failure)\(advice)")]
         case .success(let session):
             let done = upstream.login.map { "logged in as \($0.user)" } ?? "connected"
             let tls = session.tls.isEmpty ? "without TLS" : session.tls
-            return [line(.pass, title, "\(name): \(done) (\(session.remote), \(tls))")]
+            return [finding(.pass, title, "\(name): \(done) (\(session.remote), \(tls))")]
                 + zip(senders, session.replies).map { sender, reply in
-                    line(
+                    finding(
                         reply.isSuccess ? .pass : reply.isPermanent ? .fail : .warn, "sender",
                         "\(name): replies to MAIL FROM \(sender) with \(reply.description.prefix(200))"
                             + (reply.isSuccess ? "; only real mail shows whether it objects later" : ""))

@@ -13,15 +13,15 @@ internal import Synchronization
 final class SelfExamination: Sendable {
     private struct State {
         var isRunning = false
-        var machine: [ExaminationAnswer.Line] = []
-        var domains: [String: (line: ExaminationAnswer.Line, at: Instant)] = [:]
-        var sources: [String: (lines: [ExaminationAnswer.Line], at: Instant)] = [:]
+        var machineFindings: [ExaminationAnswer.Line] = []
+        var findingsByDomain: [String: (line: ExaminationAnswer.Line, at: Instant)] = [:]
+        var findingsBySourceAddress: [String: (lines: [ExaminationAnswer.Line], at: Instant)] = [:]
         /// When the last finished round began.
-        var lastRound: Instant?
+        var lastRoundStart: Instant?
     }
 
     private static let domainsPerRound = 20
-    private static let longestPause = Duration.seconds(30)
+    private static let maximumPause = Duration.seconds(30)
 
     private let services: NodeServices
     private let relay: RelayHandle
@@ -37,8 +37,11 @@ final class SelfExamination: Sendable {
         guard state.withLock({ $0.isRunning }), relay.currentConfiguration.delivery.checkInterval != nil else {
             return []
         }
-        let (machine, domains) = state.withLock { ($0.machine, $0.domains.filter { $0.value.line.result == .fail }) }
-        let sources = state.withLock { $0.sources }.sorted { $0.key < $1.key }.compactMap { address, found in
+        let (machine, domains) = state.withLock {
+            ($0.machineFindings, $0.findingsByDomain.filter { $0.value.line.result == .fail })
+        }
+        let sources = state.withLock { $0.findingsBySourceAddress }.sorted { $0.key < $1.key }.compactMap {
+            address, found in
             found.lines.last { $0.result == .fail }.map { problem($0, subject: address, remedy: "baton doctor") }
         }
         return machine.filter { $0.result == .fail }.compactMap { machineProblem($0, upstreams) } + sources
@@ -73,14 +76,15 @@ final class SelfExamination: Sendable {
     }
 
     /// Begins a round, and returns its findings on domains and source addresses. If the DNS is slow, they are those of an earlier round.
-    func dnsLines() async -> [ExaminationAnswer.Line] {
+    func refreshDNSFindings() async -> [ExaminationAnswer.Line] {
         let began = Clock.instant()
         sleeper.wake()
-        while state.withLock({ $0.isRunning && $0.lastRound ?? began <= began }), Clock.instant() - began < .seconds(3)
+        while state.withLock({ $0.isRunning && $0.lastRoundStart ?? began <= began }),
+            Clock.instant() - began < .seconds(3)
         {
             do { try await Task.sleep(for: .milliseconds(20)) } catch { return [] }
         }
-        let (domains, sources) = state.withLock { ($0.domains, $0.sources) }
+        let (domains, sources) = state.withLock { ($0.findingsByDomain, $0.findingsBySourceAddress) }
         return domains.sorted { $0.key < $1.key }.map(\.value.line)
             + sources.sorted { $0.key < $1.key }.flatMap(\.value.lines)
     }
@@ -91,7 +95,7 @@ final class SelfExamination: Sendable {
         while true {
             let interval = relay.currentConfiguration.delivery.checkInterval
             let isRequested = await sleeper.sleep(
-                seconds: min(interval ?? Self.longestPause, Self.longestPause).inSeconds)
+                seconds: min(interval ?? Self.maximumPause, Self.maximumPause).inSeconds)
             if Task.isCancelled { return }
             if let age = isRequested ? .zero : interval { await examine(domainsOlderThan: age) }
         }
@@ -101,33 +105,33 @@ final class SelfExamination: Sendable {
         let began = Clock.instant()
         // While a node of the cluster is down, its address can be among the silent ones.
         let isComplete = await services.otherNodes().allSatisfy(\.status.isAlive)
-        var machine = await relay.spoolLines() + relay.nameLines()
-        if isComplete, await relay.isReady() { machine += await relay.peerLines(onlyStrangers: true) }
+        var machine = await relay.spoolFindings() + relay.resolverFindings()
+        if isComplete, await relay.isReady() { machine += await relay.peerFindings(onlyStrangers: true) }
         let domains = await DomainExamination.all(of: relay)
         let names = Set(domains.map(\.domain))
         let ages = state.withLock { state in
-            state.machine = machine
-            state.domains = state.domains.filter { names.contains($0.key) }
-            return state.domains.mapValues { began - $0.at }
+            state.machineFindings = machine
+            state.findingsByDomain = state.findingsByDomain.filter { names.contains($0.key) }
+            return state.findingsByDomain.mapValues { began - $0.at }
         }
         let due = domains.map { (examination: $0, age: ages[$0.domain] ?? .days(365)) }.filter { $0.age >= age }
         for (examination, _) in due.sorted(by: { $0.age > $1.age }).prefix(Self.domainsPerRound) where !Task.isCancelled
         {
-            let line = await examination.line(of: relay)
-            state.withLock { $0.domains[examination.domain] = (line, began) }
+            let line = await examination.worstFinding(of: relay)
+            state.withLock { $0.findingsByDomain[examination.domain] = (line, began) }
         }
         await examine(sourcesOlderThan: age, at: began)
-        state.withLock { $0.lastRound = began }
+        state.withLock { $0.lastRoundStart = began }
     }
 
     private func examine(sourcesOlderThan age: Duration, at now: Instant) async {
         let sources = SourceExamination.all(of: relay.currentConfiguration)
         let names = sources.map(\.address.description)
-        state.withLock { $0.sources = $0.sources.filter { names.contains($0.key) } }
+        state.withLock { $0.findingsBySourceAddress = $0.findingsBySourceAddress.filter { names.contains($0.key) } }
         for (name, source) in zip(names, sources) where !Task.isCancelled {
-            if let last = state.withLock({ $0.sources[name]?.at }), now - last < age { continue }
-            let lines = await source.lines(of: relay)
-            state.withLock { $0.sources[name] = (lines, now) }
+            if let last = state.withLock({ $0.findingsBySourceAddress[name]?.at }), now - last < age { continue }
+            let lines = await source.runChecks(of: relay)
+            state.withLock { $0.findingsBySourceAddress[name] = (lines, now) }
         }
     }
 }

@@ -5,15 +5,16 @@ internal import Primitives
 internal import SMTP
 
 extension AdminAPI {
-    func sending(_ request: RoutedRequest, _ parameters: Query<SendingParameter>) async throws(ServiceError)
+    func sendingSetup(_ request: RoutedRequest, _ parameters: Query<SendingParameter>) async throws(ServiceError)
         -> SendingAnswer
     {
         guard let domain = parameters[.domain], !domain.isEmpty else {
             throw ServiceError("expected domain=DOMAIN")
         }
-        let own = await features.node.sending(of: domain.lowercased()).map { [$0] } ?? []
+        let own = await features.node.sendingSetup(of: domain.lowercased()).map { [$0] } ?? []
         guard !isLocal(request) else { return SendingAnswer(nodes: own, silent: []) }
-        let peers = await services.gather(Endpoints.sending.query(parameters), timeout: PeerTimeout.listing)
+        let peers = await services.gatherFromPeers(
+            Endpoints.sendingSetup.query(parameters), timeout: PeerTimeout.listing)
         let others = peers.responses.flatMap(\.answer.nodes)
         var answer = SendingAnswer(nodes: (own + others).sorted { $0.name < $1.name }, silent: peers.silent)
         let pending = await services.process.managedKeys().filter {

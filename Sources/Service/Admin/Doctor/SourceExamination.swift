@@ -10,11 +10,11 @@ internal import SenderDomains
 /// Checks one address from which this node delivers directly. `DomainExamination` covers the senders' SPF records.
 struct SourceExamination: Sendable {
     let address: IPAddress
-    private var helos: [String] = []
+    private var heloNames: [String] = []
     private var blocklists: [String] = []
     /// Whether Baton binds the address, and whether `node.publicAddresses` stands in for it.
     private var isBound = false
-    private var isTranslated = false
+    private var isBehindNAT = false
 
     private init(_ address: IPAddress) { self.address = address }
 
@@ -32,33 +32,33 @@ struct SourceExamination: Sendable {
                 let sources = own.contains(entry) || hidden.isEmpty ? [entry] : hidden
                 let helos = sources.map { upstream.helo(from: $0) ?? configuration.smtp.hostname }
                 var examination = found[address] ?? SourceExamination(address)
-                examination.helos = Set(examination.helos + helos).sorted()
+                examination.heloNames = Set(examination.heloNames + helos).sorted()
                 examination.blocklists = Set(examination.blocklists + upstream.blocklists).sorted()
                 examination.isBound = examination.isBound || upstream.sourceAddresses.contains(entry)
-                examination.isTranslated = address.isPrivate && !translated.isEmpty
+                examination.isBehindNAT = address.isPrivate && !translated.isEmpty
                 found[address] = examination
             }
         }
         return found.values.sorted { $0.address.description < $1.address.description }
     }
 
-    func lines(of relay: RelayHandle) async -> [ExaminationAnswer.Line] {
+    func runChecks(of relay: RelayHandle) async -> [ExaminationAnswer.Line] {
         if isBound, address.isUnassigned {
             return [
-                relay.line(.fail, "source", "\(address) is not an address of this machine: correct sourceAddresses")
+                relay.finding(.fail, "source", "\(address) is not an address of this machine: correct sourceAddresses")
             ]
         }
-        guard !isTranslated else { return [] }
+        guard !isBehindNAT else { return [] }
         let settings = DNSSettings(servers: relay.currentConfiguration.dns.settings.servers)
         do {
-            let findings = try await DNSResolver.temporary(settings) { resolver, _ in
+            let findings = try await DNSResolver.withTemporaryResolver(settings) { resolver, _ in
                 await self.findings(
                     SourceCheck(address) { (name, type) async throws(DNSError) in try await resolver.lookUp(name, type)
                     })
             }
-            return findings.map { relay.line($0.result, "source", $0.text) }
+            return findings.map { relay.finding($0.result, "source", $0.text) }
         } catch {
-            return [relay.line(.warn, "source", "\(address): unknown: \(error)")]
+            return [relay.finding(.warn, "source", "\(address): unknown: \(error)")]
         }
     }
 
@@ -70,8 +70,8 @@ struct SourceExamination: Sendable {
                 "\(address): unknown: it is private; set node.publicAddresses to the addresses that receivers see"
             return [(.warn, text)] + listings.filter { $0.result == .fail }
         }
-        var findings = [await check.reverseDNS(helos: helos)]
-        if helos.count == 1, let policy = await check.senderPolicy(of: helos[0]) { findings.append(policy) }
+        var findings = [await check.reverseDNS(helos: heloNames)]
+        if heloNames.count == 1, let policy = await check.senderPolicy(of: heloNames[0]) { findings.append(policy) }
         return findings + listings
     }
 }

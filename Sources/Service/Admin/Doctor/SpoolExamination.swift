@@ -6,7 +6,7 @@ internal import Primitives
 /// Checks that the `sendmail` command of this machine gets its mail to a node. It reads only the names of the spooled files.
 struct SpoolExamination {
     /// The package's timer retries every minute.
-    private static let longestWait = Duration.minutes(3)
+    private static let stuckMessageAge = Duration.minutes(3)
     private static let defaultPort: UInt16 = 2525
 
     var settingsFile = "/etc/baton-sendmail.conf"
@@ -27,7 +27,7 @@ struct SpoolExamination {
             )
         }
         // A name begins with its time in milliseconds. Any user can create one.
-        let oldest = (now + (.zero - Self.longestWait)).milliseconds
+        let oldest = (now + (.zero - Self.stuckMessageAge)).milliseconds
         let count = names.count { $0.hasSuffix(".held") || Int64($0.prefix { $0 != "-" }) ?? .max < oldest }
         guard count > 0 else { return (.pass, "no mail is stuck in \(spool)") }
         return (

@@ -12,7 +12,7 @@ final class UpstreamChecker: Sendable {
     private static let checkTimeout = Duration.seconds(30)
 
     private let relay: RelayHandle
-    private let running = Mutex<Set<String>>([])
+    private let upstreamsBeingChecked = Mutex<Set<String>>([])
 
     init(_ relay: RelayHandle) { self.relay = relay }
 
@@ -31,19 +31,19 @@ final class UpstreamChecker: Sendable {
                 hasher.combine(upstream.login?.files.map { try? SecretFile.readText($0.path) })
                 let digest = hasher.finalize()
                 let previous = digests.updateValue(digest, forKey: upstream.name)
-                if previous != digest, upstream.login != nil { await relay.describeSecrets() }
+                if previous != digest, upstream.login != nil { await relay.republishConfigurationChecksums() }
                 if previous ?? digest != digest {
                     await relay.read { node, _ in node.checkAgain(upstream.name) }
                 }
             }
             guard let interval else { continue }
-            let busy = running.withLock { $0 }
+            let busy = upstreamsBeingChecked.withLock { $0 }
             for upstream in await relay.read({ $0.dueChecks(every: interval, at: $1) })
             where !busy.contains(upstream.name) {
-                running.withLock { _ = $0.insert(upstream.name) }
+                upstreamsBeingChecked.withLock { _ = $0.insert(upstream.name) }
                 Task(executorPreference: TaskPool.shared) {
                     _ = await self.relay.check(upstream, timeLimit: Self.checkTimeout)
-                    self.running.withLock { _ = $0.remove(upstream.name) }
+                    self.upstreamsBeingChecked.withLock { _ = $0.remove(upstream.name) }
                 }
             }
         }

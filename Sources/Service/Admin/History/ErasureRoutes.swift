@@ -28,7 +28,9 @@ extension AdminAPI {
     private func remainingLocations(of address: String, _ caller: Caller) async -> [String] {
         var remains: [String] = []
         for spelling in spellings(of: address) {
-            for place in await places(naming: spelling, caller) where !remains.contains(place) { remains.append(place) }
+            for place in await storageLocations(naming: spelling, caller) where !remains.contains(place) {
+                remains.append(place)
+            }
         }
         if await !services.state.status().versions.mayWrite(2) {
             remains.append(
@@ -37,7 +39,7 @@ extension AdminAPI {
         return remains + ["the log, wherever it is stored"]
     }
 
-    private func places(naming address: String, _ caller: Caller) async -> [String] {
+    private func storageLocations(naming address: String, _ caller: Caller) async -> [String] {
         var remains: [String] = []
         let quoted = address.shellQuoted
         func look(in place: String, _ find: () async throws(ServiceError) -> String?) async -> [String] {
@@ -69,7 +71,8 @@ extension AdminAPI {
             return "a suppression list entry: baton suppressions remove \(entry.address.lowercased().shellQuoted)"
         }
         remains += await look(in: "store/store.db") { () throws(ServiceError) in
-            try await SuppressionSource(services).hasEnded(Suppression.prefix + address, at: services.state.time())
+            try await SuppressionSource(services).hasRemovedOrExpiredEntry(
+                Suppression.prefix + address, at: services.state.time())
                 ? "the address of a removed or expired suppression in store/store.db, which keeps it from returning"
                 : nil
         }
@@ -81,7 +84,7 @@ extension AdminAPI {
         remains += await look(in: "the audit log") { () throws(ServiceError) in
             var query = AuditLog.Query()
             query.text = address
-            query.limit = RequestLimits.listed
+            query.limit = RequestLimits.maximumPageSize
             let parameters: Query<AuditParameter> = [.text: address, .limit: "\(query.limit)"]
             let count = try await auditEntries(matching: query, parameters: parameters, reach: .cluster).entries.count
             return count == 0 ? nil : "\(count) audit entries, kept for 400 days: baton audit \(quoted)"

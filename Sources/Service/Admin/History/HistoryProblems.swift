@@ -4,22 +4,22 @@ internal import Relay
 
 extension HistoryCondition {
     /// How long the warning stays after trimming. Trimming usually ends the disk shortage, which would otherwise go unnoticed.
-    private static let trimmingShownFor = Duration.hours(1)
+    private static let trimWarningDuration = Duration.hours(1)
 
     func problems(at now: WallTime) -> [Problem] {
         var problems: [Problem] = []
-        if let trimmed, now - trimmed.at < HistoryCondition.trimmingShownFor {
+        if let lastTrim, now - lastTrim.at < HistoryCondition.trimWarningDuration {
             problems.append(
                 Problem(
                     .historyTrimmed, severity: .warning,
                     summary:
-                        "disk space is short: finished messages were dropped from the history, up to \(trimmed.file)",
+                        "disk space is short: finished messages were dropped from the history, up to \(lastTrim.file)",
                     effect: "this node cannot find those messages, or report them by domain or sender",
                     automaticAction: "drops the oldest days first, and keeps the totals and all unfinished messages",
                     remedy: "free disk space or enlarge the disk: df -h"))
         }
         if !quarantined.isEmpty {
-            let names = Set(quarantined.map(\.original)).sorted().joined(separator: ", ")
+            let names = Set(quarantined.map(\.originalName)).sorted().joined(separator: ", ")
             problems.append(
                 Problem(
                     .historyDamaged, severity: .warning, summary: "damaged history files were quarantined: \(names)",

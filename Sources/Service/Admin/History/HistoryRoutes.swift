@@ -44,7 +44,7 @@ extension AdminAPI {
                 guard let duration = Duration(text: value) else {
                     throw ServiceError("late: expected a duration such as 1h, got \(value)")
                 }
-                query.laterThan = duration
+                query.minimumDelay = duration
             case .since: query.since = try periodBoundary(value, name.rawValue, now)
             case .until: query.until = try periodBoundary(value, name.rawValue, now)
             case .id: query.ids = try Parse.idRange(value)
@@ -84,12 +84,12 @@ extension AdminAPI {
             case .user: query.user = value
             case .tag: query.tag = value
             case .fill: query.fillsGaps = value != "0" && value != "false"
-            case .links where isPeer: query.links = ReportQuery.Links(rawValue: value)
+            case .links where isPeer: query.links = ReportQuery.LinkDetail(rawValue: value)
             case .nodes: query.nodes = value.split(separator: ",").map(String.init)
             case .counters:
                 for pair in value.split(separator: ",") {
                     let parts = pair.split(separator: "=").map(String.init)
-                    if parts.count == 2 { query.counters[parts[0]] = parts[1] }
+                    if parts.count == 2 { query.countingNodeBySegment[parts[0]] = parts[1] }
                 }
             case .compare: break
             case .links: throw ServiceError("unknown parameter \(name)")
@@ -102,7 +102,7 @@ extension AdminAPI {
         }
         guard query.since < query.until else { throw ServiceError("since: must be earlier than until") }
         // Round the start down, because totals are stored by the hour.
-        let unit = query.by.resolution
+        let unit = query.by.resolutionMilliseconds
         query.since = WallTime(milliseconds: query.since.milliseconds / unit * unit)
         let length = query.until.milliseconds - query.since.milliseconds
         guard query.by != .minute || length < Duration.hours(24).milliseconds + unit else {
@@ -120,7 +120,7 @@ extension AdminAPI {
     /// Parses `since` or `until`. A user must give a past time. A peer may give a future one, because clocks differ.
     func periodBoundary(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
         if isPeer, let time = WallTime(rfc3339: text) { return time }
-        return try Parse.past(text, name, now)
+        return try Parse.pastTime(text, name, now)
     }
 
     /// The provider under which the history counts mail to this provider or domain.

@@ -9,7 +9,7 @@ extension AdminAPI {
     /// A warning that no key or user has this name; nil if one does.
     func unknownSenderWarning(_ name: String) async -> String? {
         guard !services.process.keys.has(name: name), services.process.currentConfiguration.smtp.users[name] == nil,
-            await !services.stored(StoredUser.self).contains(where: { $0.name == name })
+            await !services.recordValues(StoredUser.self).contains(where: { $0.name == name })
         else { return nil }
         return "no key or user is named \(name); see baton key list and baton user list"
     }

@@ -19,7 +19,8 @@ extension AdminAPI {
             return WithRefusals(FindAnswer(mail: rows ?? []))
         }
         if isPeer {
-            return try await WithRefusals(history(request).mail(mailQuery(request, parameters), parameters: parameters))
+            return try await WithRefusals(
+                history(request).findMail(mailQuery(request, parameters), parameters: parameters))
         }
         var parameters = parameters
         let isOnlyRefused = parameters[.state] == "refused" && !isLocal(request)
@@ -66,7 +67,7 @@ extension AdminAPI {
                     refusalQueries.append(query)
                 }
                 guard !isOnlyRefused else { continue }
-                accepted.add(try await history.mail(query, parameters: search))
+                accepted.add(try await history.findMail(query, parameters: search))
                 history.unresponsiveNodes = accepted.silent
             }
             if !isLocal(request) { refusals = await refusedMail(matchingAny: refusalQueries) }

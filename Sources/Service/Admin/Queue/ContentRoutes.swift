@@ -9,8 +9,8 @@ extension AdminAPI {
     private enum ViewParameter: String, QueryParameter { case by, ticket }
 
     func announceExport(_ request: RoutedRequest, _ body: ExportRequest) async throws -> ExportAnswer {
-        guard (1...RequestLimits.listed).contains(body.ids.count) else {
-            throw ServiceError("ids: expected 1 to \(RequestLimits.listed) message ids")
+        guard (1...RequestLimits.maximumPageSize).contains(body.ids.count) else {
+            throw ServiceError("ids: expected 1 to \(RequestLimits.maximumPageSize) message ids")
         }
         let ids = Set(try body.ids.map { try Parse.id($0, "ids").description })
         let user = try currentUser(request).name
@@ -19,15 +19,15 @@ extension AdminAPI {
     }
 
     func messageContent(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
-        let message = try await queue(request).message(request.parameter)
+        let message = try await queue(request).message(request.pathParameter)
         let content = try await queue(request).content(of: message)
         if !redeemTicket(for: .content, of: message.id, request) { await auditView(of: [message.id], request) }
         return HTTPResponse(contentType: "message/rfc822", body: content)
     }
 
     func storedMessage(_ request: RoutedRequest) async throws(ServiceError) -> BackupMessage {
-        let message = try await services.storedMessage(request.parameter, isLocal: isLocal(request))
-        if message.hasTemplateData, !redeemTicket(for: .stored, of: message.id, request) {
+        let message = try await services.storedMessage(request.pathParameter, isLocal: isLocal(request))
+        if message.hasTemplateData, !redeemTicket(for: .storedFields, of: message.id, request) {
             await auditView(of: [message.id], as: "template data", request)
         }
         return message
@@ -38,8 +38,8 @@ extension AdminAPI {
             struct Message: Decodable { let id: String }
             let messages: [Message]
         }
-        let response = try await backups(request).page(request.parameter, query)
-        if request.parameter == "messages", !isPeer, let page: Page = response.decode() {
+        let response = try await backups(request).page(request.pathParameter, query)
+        if request.pathParameter == "messages", !isPeer, let page: Page = response.decode() {
             await auditView(of: page.messages.map(\.id), as: "backup", request)
         }
         return response
@@ -50,7 +50,7 @@ extension AdminAPI {
         guard !ids.isEmpty else { return }
         var view = AuditedChange(listing: ids)
         if let form { view.subject += " (\(form))" }
-        if ids.count > AuditedChange.shownNames { view.messages = ids }
+        if ids.count > AuditedChange.maximumListedNames { view.messageIDs = ids }
         let viewer = Caller(
             name: viewerName(request), reason: request.reason, origin: caller(request).origin, action: "queue view")
         // An export must stay fast in a cluster that has lost its majority.
@@ -59,8 +59,10 @@ extension AdminAPI {
 
     /// A GET has no body, so on the socket a command names its operator in the query.
     private func viewerName(_ request: RoutedRequest) -> String {
-        guard case .local = scope, let name = Query<ViewParameter>(items: request.query)[.by] else { return request.by }
-        return name.truncated(toBytes: RequestLimits.name)
+        guard case .local = scope, let name = Query<ViewParameter>(items: request.query)[.by] else {
+            return request.callerName
+        }
+        return name.truncated(toBytes: RequestLimits.maximumNameBytes)
     }
 
     private func redeemTicket(for part: ExportTickets.Part, of id: String, _ request: RoutedRequest) -> Bool {

@@ -26,12 +26,12 @@ struct ExportAnswer: Codable, Sendable {
 
 /// The reads that were audited in advance. Losing a ticket is safe, because its reads are then audited one by one.
 final class ExportTickets: Sendable {
-    enum Part { case content, stored }
+    enum Part { case content, storedFields }
 
     private struct Ticket {
         let token, user: String
         let expiry: ContinuousClock.Instant
-        var unread: [Part: Set<String>]
+        var unreadIDsByPart: [Part: Set<String>]
     }
 
     private static let maximumCount = 16
@@ -42,7 +42,7 @@ final class ExportTickets: Sendable {
     func issue(for ids: Set<String>, to user: String) -> String {
         let ticket = Ticket(
             token: hexadecimal(randomBytes(16)), user: user, expiry: .now + Self.lifetime,
-            unread: [.content: ids, .stored: ids])
+            unreadIDsByPart: [.content: ids, .storedFields: ids])
         tickets.withLock { $0 = Array($0.suffix(Self.maximumCount - 1)) + [ticket] }
         return ticket.token
     }
@@ -52,7 +52,7 @@ final class ExportTickets: Sendable {
         tickets.withLock { tickets in
             tickets.removeAll { $0.expiry < .now }
             guard let index = tickets.firstIndex(where: { $0.token == token && $0.user == user }) else { return false }
-            return tickets[index].unread[part]?.remove(id) != nil
+            return tickets[index].unreadIDsByPart[part]?.remove(id) != nil
         }
     }
 }

@@ -16,14 +16,16 @@ extension AdminAPI {
         }
     }
 
-    func quarantineList() async -> QuarantineAnswer { QuarantineAnswer(items: await quarantined().map { .init($0) }) }
+    func quarantineList() async -> QuarantineAnswer {
+        QuarantineAnswer(items: await quarantineEntries().map { .init($0) })
+    }
 
     func quarantinedItem(_ request: RoutedRequest) async throws(ServiceError) -> QuarantineAnswer.Item {
-        .init(try await entry(named: request.parameter))
+        .init(try await entry(named: request.pathParameter))
     }
 
     func releaseFromQuarantine(_ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
-        let entry = try await entry(named: request.parameter)
+        let entry = try await entry(named: request.pathParameter)
         try await write(entry.release, of: entry, request)
         let text: String
         switch entry.item?.kind {
@@ -42,7 +44,7 @@ extension AdminAPI {
     }
 
     func cancelQuarantined(_ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
-        let entry = try await entry(named: request.parameter)
+        let entry = try await entry(named: request.pathParameter)
         let text: String
         switch entry.item?.kind {
         case .message: text = try await act(.cancel, onQuarantined: entry.id, request) ?? "will not be delivered"
@@ -56,13 +58,13 @@ extension AdminAPI {
         return DoneAnswer(text: "cancelled: \(entry.name) \(text)")
     }
 
-    private func quarantined() async -> [Quarantine.Entry] {
+    private func quarantineEntries() async -> [Quarantine.Entry] {
         Quarantine(await services.records.records(prefix: Quarantine.prefix).map { RecordWrite($0) }).sorted
     }
 
     private func entry(named text: String) async throws(ServiceError) -> Quarantine.Entry {
         let range = ULID.range(prefix: text)
-        let found = await quarantined().filter { range?.contains($0.id) == true }
+        let found = await quarantineEntries().filter { range?.contains($0.id) == true }
         guard found.count < 2 else {
             throw ServiceError("\(text) matches \(found.count) ids; give more characters", .conflict)
         }
@@ -75,7 +77,8 @@ extension AdminAPI {
     private func write(_ records: [RecordWrite], of entry: Quarantine.Entry, _ request: RoutedRequest)
         async throws(ServiceError)
     {
-        try await confirm(services.records.write(records, by: ""), as: .init(entry.id.description), request)
+        try await auditAndRequireMajority(
+            services.records.write(records, by: ""), as: .init(entry.id.description), request)
     }
 
     /// Returns nil if the action was applied, and otherwise a text that describes the message's state.
@@ -84,7 +87,7 @@ extension AdminAPI {
     {
         var action = ActionRequest(verb: verb.rawValue)
         (action.ids, action.by, action.reason) = (
-            [id.description], request.by, "quarantine \(verb.rawValue)"
+            [id.description], request.callerName, "quarantine \(verb.rawValue)"
         )
         // Retry, because the message's owner may still be taking over, or may not have seen the release yet.
         for _ in 0..<25 {

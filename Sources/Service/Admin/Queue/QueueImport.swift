@@ -10,7 +10,7 @@ extension AdminAPI {
         var message = ImportedMessage(
             id: body.id, sender: body.sender, recipients: body.recipients, user: body.user ?? "",
             content: Array(body.content), holdReason: body.hold)
-        if let stored = body.stored { message.adopt(stored) }
+        if let stored = body.stored { message.copyOptionsAndFields(stored) }
         try message.checkEnvelope()
         switch await services.queue.submit(message) {
         case .queued(let id, let isRepeat):

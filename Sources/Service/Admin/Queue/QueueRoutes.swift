@@ -5,7 +5,7 @@ internal import QueueControl
 
 /// The routes that list, show and act on queued messages.
 extension AdminAPI {
-    func list(_ request: RoutedRequest, _ parameters: Query<QueueParameter>) async throws(ServiceError)
+    func listQueue(_ request: RoutedRequest, _ parameters: Query<QueueParameter>) async throws(ServiceError)
         -> QueueListAnswer
     {
         let after = try parameters[.after].map { text throws(ServiceError) in try Parse.id(text, "after") }
@@ -14,19 +14,20 @@ extension AdminAPI {
             after: after, limit: request.limit(otherwise: 100))
     }
 
-    func act(_ request: RoutedRequest, _ body: ActionRequest) async throws(ServiceError) -> ActionAnswer {
+    func performQueueAction(_ request: RoutedRequest, _ body: ActionRequest) async throws(ServiceError) -> ActionAnswer
+    {
         // Reject unknown filter keys, because ignoring a misspelled one would select more mail than intended.
         let known = ActionRequest.Filter.keys
         if let key = body.filterKeys.first(where: { !known.contains($0) }), !(isPeer && key == "sender") {
             throw ServiceError("filter: unknown key \(key); expected \(known.joined(separator: ", "))")
         }
-        var answer = try await queue(request).act(body, for: caller(request))
+        var answer = try await queue(request).performAction(body, for: caller(request))
         if !isPeer { answer.affected = nil }
         return answer
     }
 
     func trace(_ prefix: String, _ request: RoutedRequest) async throws(ServiceError) -> TraceAnswer {
-        let (id, message) = try await identify(prefix, request)
+        let (id, message) = try await resolveMessageID(prefix, request)
         let (trace, silent) = await queue(request).trace(MessageID(id), showsWholeLinks: mayOperate(request))
         guard var all = trace else {
             throw ServiceError(
@@ -44,7 +45,7 @@ extension AdminAPI {
     }
 
     /// Resolves an id's prefix in the queue or, for a finished message, in the history.
-    func identify(
+    func resolveMessageID(
         _ prefix: String, _ request: RoutedRequest
     ) async throws(ServiceError) -> (id: ULID, message: MessageAnswer?) {
         var whole = ULID(text: prefix)
@@ -53,7 +54,7 @@ extension AdminAPI {
             message = try await queue(request).message(prefix)
         } catch {
             guard error.kind == .notFound else { throw error }
-            if whole == nil { whole = try await history(request).finishedMessage(prefix) }
+            if whole == nil { whole = try await history(request).finishedMessageID(prefix) }
             guard whole != nil else { throw error }
         }
         guard let id = whole ?? message.flatMap({ ULID(text: $0.id) }) else {

@@ -15,12 +15,14 @@ extension AdminAPI {
         guard !body.addresses.isEmpty else { throw ServiceError("addresses: expected at least one") }
         let known = Set(await bans().bans.map(\.address))
         let addresses = known.intersection(body.addresses).sorted()
-        if let other = body.addresses.first(where: { !known.contains($0) }), addresses.isEmpty || !Ensure.isRequested {
+        if let other = body.addresses.first(where: { !known.contains($0) }),
+            addresses.isEmpty || !EnsureMode.isRequested
+        {
             throw ServiceError("\(other) is not banned", .notFound)
         }
         let writes = addresses.map { RecordWrite(key: Ban.prefix + $0, value: nil) }
-        try await confirm(
-            services.records.write(writes, by: request.by), as: .init(listing: addresses), request)
+        try await auditAndRequireMajority(
+            services.records.write(writes, by: request.callerName), as: .init(listing: addresses), request)
         return DoneAnswer(text: "logins are allowed again from \(body.addresses.joined(separator: ", "))")
     }
 }

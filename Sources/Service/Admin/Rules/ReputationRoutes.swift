@@ -20,11 +20,12 @@ extension AdminAPI {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
         }
         let rule = MailRule(.sender(scope), .hold, by: caller.name, reason: caller.reason, at: status.time)
-        try await confirm(services.records.write([rule.write], by: rule.by), as: .init("mail \(scope.words)"), request)
-        var text = "queued and new mail \(scope.words) is held"
+        try await auditAndRequireMajority(
+            services.records.write([rule.write], by: rule.by), as: .init("mail \(scope.descriptionPhrase)"), request)
+        var text = "queued and new mail \(scope.descriptionPhrase) is held"
         // Only warn about an unknown sender, because a removed sender may still have queued mail.
         if let name = scope.user, let warning = await unknownSenderWarning(name) {
-            text += "; warning: \(warning). To undo the hold: baton reputation release \(scope.options)"
+            text += "; warning: \(warning). To undo the hold: baton reputation release \(scope.commandLineOptions)"
         }
         return DoneAnswer(text: text)
     }
@@ -40,11 +41,13 @@ extension AdminAPI {
             if case .sender(let scope) = rule.subject, asked.contains(scope) { (scope, rule) } else { nil }
         }
         guard !holds.isEmpty else {
-            throw ServiceError("no hold is for mail \(asked.words); see baton status", .notFound)
+            throw ServiceError("no hold is for mail \(asked.descriptionPhrase); see baton status", .notFound)
         }
         let scopes = holds.contains { $0.scope == asked } ? [asked] : holds.map(\.scope)
         var answer = ReputationAnswer(
-            holds: holds.map { "mail \($0.words) is held by \($1.by)\($1.reason.isEmpty ? "" : ": ")\($1.reason)" })
+            holds: holds.map {
+                "mail \($0.descriptionPhrase) is held by \($1.by)\($1.reason.isEmpty ? "" : ": ")\($1.reason)"
+            })
         var isComplete = true
         var broadcasts = 0
         if verb == .cancel {
@@ -55,14 +58,15 @@ extension AdminAPI {
                 answer.holds.append("after a loop, this also cancels unrelated mail to that recipient")
             }
             for scope in scopes where !isDryRun {
-                let kept = try await QueueService(services, reach: .cluster).cancelKept(of: scope, for: caller(request))
+                let kept = try await QueueService(services, reach: .cluster).cancelUnconfirmedMail(
+                    of: scope, for: caller(request))
                 if kept.outcomes["done", default: 0] < kept.matched { isComplete = false }
             }
         }
         // Remove the hold rules only after acting on their mail, so that `status` still shows the problem after a failure. Cancel
         // deferred mail as well as held mail, because a rule holds a deferred message only at its next attempt.
         isComplete =
-            try await act(
+            try await performQueueAction(
                 verb, on: scopes, onlyHeld: verb == .release, isDryRun: isDryRun, request, &answer) && isComplete
         guard isComplete, !isDryRun else {
             answer.text =
@@ -70,11 +74,12 @@ extension AdminAPI {
             return answer
         }
         let removals = holds.map { RecordWrite(key: $0.rule.key, value: nil) }
-        try await confirm(
-            services.records.write(removals, by: caller(request).name), as: .init("mail \(asked.words)"), request)
+        try await auditAndRequireMajority(
+            services.records.write(removals, by: caller(request).name), as: .init("mail \(asked.descriptionPhrase)"),
+            request)
         // Nodes keep holding mail until they see the removal, so wait and repeat. Sleep fails only on cancellation.
         try? await Task.sleep(for: .seconds(1))
-        answer.done = try await act(verb, on: scopes, onlyHeld: true, isDryRun: false, request, &answer)
+        answer.done = try await performQueueAction(verb, on: scopes, onlyHeld: true, isDryRun: false, request, &answer)
         answer.text =
             "the hold has ended; messages \(verb == .cancel ? "cancelled" : "released"): \(answer.matched)"
             + (answer.done ? "" : "; some may still be held: baton queue list --state held")
@@ -84,7 +89,7 @@ extension AdminAPI {
     }
 
     /// Returns whether the action reached every message.
-    private func act(
+    private func performQueueAction(
         _ verb: Command.Verb, on scopes: [SenderScope], onlyHeld: Bool, isDryRun: Bool, _ request: RoutedRequest,
         _ answer: inout ReputationAnswer
     ) async throws(ServiceError) -> Bool {
@@ -96,7 +101,7 @@ extension AdminAPI {
                 scope, scope.user, scope.client, onlyHeld ? "held" : nil
             )
             (action.filter, action.dryRun, action.reason) = (filter, isDryRun, caller.reason)
-            let result = try await queue.act(
+            let result = try await queue.performAction(
                 action, for: Caller(name: caller.name, reason: caller.reason, origin: caller.origin, action: "queue"))
             answer.matched += result.matched
             answer.remaining += result.remaining
@@ -123,9 +128,9 @@ extension AdminAPI {
 
 extension SenderRequest {
     fileprivate func senderScope() throws(ServiceError) -> SenderScope {
-        try RequestLimits.check(user, "user", atMost: RequestLimits.name)
-        try RequestLimits.check(list, "list", atMost: RequestLimits.reason)
-        try RequestLimits.check(tag, "tag", atMost: RequestLimits.reason)
+        try RequestLimits.check(user, "user", atMost: RequestLimits.maximumNameBytes)
+        try RequestLimits.check(list, "list", atMost: RequestLimits.maximumReasonBytes)
+        try RequestLimits.check(tag, "tag", atMost: RequestLimits.maximumReasonBytes)
         if let to { _ = try Parse.mailbox(to, "to") }
         let id = try broadcast.map { text throws(ServiceError) in try Parse.id(text, "broadcast").description }
         guard user == nil || client == nil, to == nil || id == nil,

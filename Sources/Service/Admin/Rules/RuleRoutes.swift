@@ -11,7 +11,7 @@ extension AdminAPI {
 
     func setRule(_ request: RoutedRequest, _ body: RuleRequest) async throws(ServiceError) -> DoneAnswer {
         let status = await services.state.status()
-        let subject = try AdminAPI.subject(body)
+        let subject = try AdminAPI.parseRuleSubject(body)
         var action: MailRule.Action
         switch (body.action, subject) {
         case ("reject", .userAt), ("reject", .clientAt):
@@ -32,15 +32,15 @@ extension AdminAPI {
             throw ServiceError("redirect: only mail to a recipient domain (toDomain) can be redirected")
         default: throw ServiceError("action: expected reject, hold or redirect, got \(body.action)")
         }
-        let until = try Parse.end(body.until, from: status.time)
+        let until = try Parse.futureTime(body.until, from: status.time)
         let rule = MailRule(
-            subject, action, by: request.by, reason: body.reason ?? "", at: status.time, until: until)
+            subject, action, by: request.callerName, reason: body.reason ?? "", at: status.time, until: until)
         guard rule.key.utf8.count <= ClusterRecords.maximumKey else { throw ServiceError("value: too long") }
         let old = status.rules.first { $0.key == rule.key }
-        if Ensure.isRequested, let old,
+        if EnsureMode.isRequested, let old,
             (old.action, old.reason, old.until) == (action, String(rule.reason.prefix(400)), until)
         {
-            return DoneAnswer(text: AdminAPI.words(rule))
+            return DoneAnswer(text: AdminAPI.confirmationText(rule))
         }
         guard old != nil || status.rules.count < MailRule.maximumCount else {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
@@ -49,26 +49,26 @@ extension AdminAPI {
             "\(body.auditSubject) \(body.action)", verb: body.action == "redirect" ? "redirect" : "suspend")
         if case .redirect(let upstream) = action { change.subject += " via \(upstream)" }
         if let until { change.subject += " until \(until.rfc3339)" }
-        try await confirm(services.records.write([rule.write], by: rule.by), as: change, request)
-        return DoneAnswer(text: AdminAPI.words(rule))
+        try await auditAndRequireMajority(services.records.write([rule.write], by: rule.by), as: change, request)
+        return DoneAnswer(text: AdminAPI.confirmationText(rule))
     }
 
     func removeRule(_ request: RoutedRequest, _ body: RuleRequest) async throws(ServiceError) -> DoneAnswer {
-        let subject = try AdminAPI.subject(body)
+        let subject = try AdminAPI.parseRuleSubject(body)
         let isRedirect = body.action == "redirect"
         let key = isRedirect ? MailRule.key(redirecting: subject) : MailRule.key(suspending: subject)
-        let what = "mail \(subject.words)"
+        let what = "mail \(subject.descriptionPhrase)"
         guard await services.state.status().rules.contains(where: { $0.key == key }) else {
             throw ServiceError("\(what) is not \(isRedirect ? "redirected" : "suspended or held")", .notFound)
         }
-        try await confirm(
-            services.records.write([RecordWrite(key: key, value: nil)], by: request.by),
+        try await auditAndRequireMajority(
+            services.records.write([RecordWrite(key: key, value: nil)], by: request.callerName),
             as: .init(body.auditSubject), request)
         return DoneAnswer(text: isRedirect ? "\(what) follows its route again" : "\(what) is accepted again")
     }
 
-    private static func words(_ rule: MailRule) -> String {
-        let what = "mail \(rule.subject.words)"
+    private static func confirmationText(_ rule: MailRule) -> String {
+        let what = "mail \(rule.subject.descriptionPhrase)"
         let end = rule.until.map { " until \($0.rfc3339)" } ?? ", until the rule is removed"
         switch rule.action {
         case .reject: return "\(what) is rejected from now on\(end) (\(rule.until == nil ? "550" : "450"))"
@@ -78,7 +78,7 @@ extension AdminAPI {
     }
 
     /// Normalises the subject to the spelling that lookups use.
-    private static func subject(_ body: RuleRequest) throws(ServiceError) -> MailRule.Subject {
+    private static func parseRuleSubject(_ body: RuleRequest) throws(ServiceError) -> MailRule.Subject {
         let value = body.value.lowercased()
         if let provider = body.provider?.lowercased() {
             guard !provider.isEmpty, !provider.contains(bytes: "/"), !body.value.isEmpty,

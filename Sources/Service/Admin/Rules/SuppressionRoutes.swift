@@ -10,13 +10,13 @@ extension AdminAPI {
         var (after, isCounted) = ("", true)
         for (name, value) in try parameters.validated() {
             switch name {
-            case .match: filter.match(value)
-            case .cause: filter.causes.append(try SuppressionService.cause(value))
+            case .match: filter.addPattern(value)
+            case .cause: filter.causes.append(try SuppressionService.parseCause(value))
             case .olderThan:
                 guard let age = Duration(text: value) else {
                     throw ServiceError("olderThan: expected a duration such as 60d, got \(value)")
                 }
-                filter.ages.append(age)
+                filter.minimumAges.append(age)
             case .after: after = value.lowercased()
             case .count:
                 guard let flag = Bool(value) else { throw ServiceError("count: expected true or false, got \(value)") }

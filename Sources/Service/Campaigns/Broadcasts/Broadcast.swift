@@ -43,17 +43,17 @@ struct Broadcast: Sendable {
     }
 
     /// The journal's owner rewrites even unchanged progress this often, to show that the journal still exists.
-    static let heartbeat = Duration.seconds(10)
+    static let heartbeatInterval = Duration.seconds(10)
     /// How far ahead a broadcast can be scheduled.
-    static let longestDelay = Duration.days(90)
-    private static let silenceLimit = Duration.minutes(1)
+    static let maximumScheduleDelay = Duration.days(90)
+    private static let heartbeatTimeout = Duration.minutes(1)
 
     /// The broadcast's id, which is also the id of its journal.
     let id: JournalID
     var definition: Definition
     var progress = Progress()
     /// When `progress` was written.
-    var updated: WallTime
+    var progressUpdatedAt: WallTime
     /// Whether the broadcast's journal was opened. The owner queues nothing until this flag is stored (`store.md`, 'Claims').
     var isStarted = false
     var isPaused = false
@@ -61,29 +61,29 @@ struct Broadcast: Sendable {
     /// Whether the broadcast's journal is closed.
     var isFinished = false
     /// The time at which this value was read from the store.
-    var now: WallTime
+    var loadedAt: WallTime
 
     var start: WallTime { definition.sendAt.flatMap { WallTime(rfc3339: $0) } ?? id.ulid.time }
 
-    /// Whether the broadcast is unfinished, and no node has written its progress within `silenceLimit`.
-    var isOrphaned: Bool { !isFinished && now - updated > Broadcast.silenceLimit }
+    /// Whether the broadcast is unfinished, and no node has written its progress within `heartbeatTimeout`.
+    var isOrphaned: Bool { !isFinished && loadedAt - progressUpdatedAt > Broadcast.heartbeatTimeout }
 
     var state: BroadcastAnswer.State {
         if isFinished, progress.sent != nil { return .sent }
         if isCancelled { return progress.sent == nil ? .cancelled : .sent }
         if isOrphaned, progress.sent == nil { return .interrupted }
         if isPaused { return .paused }
-        return progress.sent != nil ? .sent : definition.sendAt != nil && now < start ? .scheduled : .sending
+        return progress.sent != nil ? .sent : definition.sendAt != nil && loadedAt < start ? .scheduled : .sending
     }
 
-    func hold(among held: [SenderScope]) -> SenderScope? {
+    func matchingHold(among held: [SenderScope]) -> SenderScope? {
         guard var scope = SenderScope(user: definition.list.key, broadcast: id.description) else { return nil }
         scope.list = definition.list.name
         scope.tag = (definition.tags + [tag]).joined(separator: ",")
         return held.last { $0.contains(scope) }
     }
 
-    var needsList: Bool { !isCancelled && !progress.cursor.isComplete(contacts: definition.contacts) }
+    var hasContactsToProcess: Bool { !isCancelled && !progress.cursor.isComplete(contacts: definition.contacts) }
 
     /// The prefix of the tag that identifies a broadcast's messages in the event log.
     static let tagPrefix = "broadcast-"
@@ -98,7 +98,7 @@ struct Broadcast: Sendable {
             filter: definition.filter, restOf: definition.restOf,
             template: definition.template, templateVersion: definition.templateVersion, from: definition.from,
             created: id.ulid.time.rfc3339, by: definition.by, sendAt: definition.sendAt,
-            finished: progress.sent ?? (isFinished ? updated.rfc3339 : nil), contacts: definition.contacts,
+            finished: progress.sent ?? (isFinished ? progressUpdatedAt.rfc3339 : nil), contacts: definition.contacts,
             progress: counts, inQueue: progress.inQueue,
             waitingFor: state == .sending ? progress.waitingFor : nil)
     }
@@ -125,7 +125,7 @@ extension Contact {
 
 extension Contact.Attribute {
     /// The Boolean value of the text `true` or `false`, so that a template's `#if` can test it; nil for any other text.
-    var flag: Bool? { value.utf8.count <= 5 ? Bool(value.lowercased()) : nil }
+    var booleanValue: Bool? { value.utf8.count <= 5 ? Bool(value.lowercased()) : nil }
 }
 
 extension BulkSender.Recipient {
@@ -133,7 +133,7 @@ extension BulkSender.Recipient {
     init(_ contact: Contact, as address: String? = nil) {
         var values: [(name: String, value: TemplateValue)] = [("email", .text(address ?? contact.address))]
         for attribute in contact.attributes {
-            let value = attribute.flag.map(TemplateValue.boolean) ?? .text(attribute.value)
+            let value = attribute.booleanValue.map(TemplateValue.boolean) ?? .text(attribute.value)
             values.append((attribute.name.lowercased(), value))
         }
         // Resend's templates write `contact.first_name`.

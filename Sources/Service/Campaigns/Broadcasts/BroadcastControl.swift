@@ -8,7 +8,7 @@ extension CampaignService {
     package func broadcasts(key: String?, before: String?, limit: Int) async throws(ServiceError) -> BroadcastsAnswer {
         var answer = BroadcastsAnswer(broadcasts: [])
         guard let store = await services.storage.store().map(BroadcastStore.init) else { return answer }
-        try await store.forEach(before: before ?? "~", of: owner(key), at: services.state.time()) {
+        try await store.forEach(before: before ?? "~", of: effectiveAPIKey(key), at: services.state.time()) {
             broadcast in
             let hasRoom = answer.broadcasts.count < limit
             if hasRoom { answer.broadcasts.append(broadcast.answer) } else { answer.next = answer.broadcasts.last?.id }
@@ -32,7 +32,7 @@ extension CampaignService {
     }
 
     package func pauseBroadcast(_ id: String, isPaused: Bool) async throws(ServiceError) -> BroadcastAnswer {
-        try await control(id) { broadcast, store throws(ServiceError) in
+        try await changeBroadcast(id) { broadcast, store throws(ServiceError) in
             guard !broadcast.isCancelled, !broadcast.isFinished else { throw Self.alreadyEndedError(broadcast) }
             guard isPaused || !services.state.quarantine.contains(broadcast.id.ulid) else {
                 throw ServiceError(
@@ -44,20 +44,20 @@ extension CampaignService {
     }
 
     func cancelBroadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
-        try await control(id) { broadcast, store throws(ServiceError) in
+        try await changeBroadcast(id) { broadcast, store throws(ServiceError) in
             guard broadcast.isCancelled || !broadcast.isFinished else { throw Self.alreadyEndedError(broadcast) }
             return try await store.cancel(broadcast.id)
         }
     }
 
-    private func control(
+    private func changeBroadcast(
         _ id: String, _ change: (Broadcast, BroadcastStore) async throws(ServiceError) -> RecordOutcome
     ) async throws(ServiceError) -> BroadcastAnswer {
-        await services.catchUp()
+        await services.catchUpStore()
         let store = try await broadcastStore()
         let broadcast = try await find(id, store)
-        let subject = "\(broadcast.id) to \(broadcast.definition.list.subject)"
-        try await confirm(try await change(broadcast, store), as: .init(subject))
+        let subject = "\(broadcast.id) to \(broadcast.definition.list.auditSubject)"
+        try await auditAndRequireMajority(try await change(broadcast, store), as: .init(subject))
         host.wake()
         return try await describe(find(id, store), store)
     }
@@ -89,8 +89,10 @@ extension CampaignService {
             failures.map(\.contact), in: broadcast.definition.list)
         var answer = broadcast.answer
         answer.failures = failures.map { .init(email: contacts[$0.contact]??.address, reason: $0.reason) }
-        if !broadcast.isFinished, !broadcast.isCancelled, let held = broadcast.hold(among: await host.heldSenders()) {
-            answer.waitingFor = "the end of a hold: baton reputation release \(held.options)"
+        if !broadcast.isFinished, !broadcast.isCancelled,
+            let held = broadcast.matchingHold(among: await host.heldSenders())
+        {
+            answer.waitingFor = "the end of a hold: baton reputation release \(held.commandLineOptions)"
         }
         return answer
     }

@@ -7,11 +7,11 @@ package struct BroadcastCursor: Codable, Hashable, Sendable {
     package var unsubscribed = 0, suppressed = 0, removed = 0
     /// Contacts whose message could not be rendered, or was rejected.
     package var failed = 0
-    /// The next audience index for each postponed (suspended) domain, and under the key `others` for all remaining domains. Nil
+    /// The next audience index for each postponed (suspended) domain, and under the key `otherDomainsPass` for all remaining domains. Nil
     /// until a contact is postponed, and again once all contacts are processed (`store.md`, 'Broadcasts').
     var passes: [String: Int]?
 
-    static let others = ""
+    static let otherDomainsPass = ""
     /// Limits the size of the cursor, which every message's frame carries.
     static let maximumPasses = 32
 
@@ -22,32 +22,32 @@ package struct BroadcastCursor: Codable, Hashable, Sendable {
 
     var encoded: [UInt8] {
         var writer = ByteWriter()
-        for count in counts { writer.writeVariable(UInt64(count)) }
+        for count in counts { writer.writeVarint(UInt64(count)) }
         for (domain, index) in passes ?? [:] {
             writer.writeString(domain)
-            writer.writeVariable(UInt64(index))
+            writer.writeVarint(UInt64(index))
         }
         return writer.bytes
     }
 
     /// The pass through the audience that processes this domain's contacts.
-    func pass(of domain: String) -> String { passes?[domain] == nil ? BroadcastCursor.others : domain }
+    func passKey(of domain: String) -> String { passes?[domain] == nil ? BroadcastCursor.otherDomainsPass : domain }
 
-    func next(in pass: String) -> Int { passes?[pass] ?? position }
+    func nextContactIndex(in pass: String) -> Int { passes?[pass] ?? position }
 
     func isComplete(contacts: Int) -> Bool { passes == nil && position >= contacts }
 
     /// Leaves the domain's contacts from this index on for a later pass. False if there are too many passes.
     mutating func postpone(_ domain: String, from index: Int) -> Bool {
         guard passes?.count ?? 0 < BroadcastCursor.maximumPasses else { return false }
-        passes = passes ?? [BroadcastCursor.others: index]
+        passes = passes ?? [BroadcastCursor.otherDomainsPass: index]
         passes?[domain] = index
         return true
     }
 
     mutating func advance(_ pass: String, to index: Int, contacts: Int) {
-        passes?[pass] = index < contacts || pass == BroadcastCursor.others ? index : nil
-        guard passes == [BroadcastCursor.others: contacts] else { return }
+        passes?[pass] = index < contacts || pass == BroadcastCursor.otherDomainsPass ? index : nil
+        guard passes == [BroadcastCursor.otherDomainsPass: contacts] else { return }
         // A contact that was removed while it was postponed has no domain, so no pass has counted it.
         (passes, removed) = (nil, removed + contacts - position)
     }
@@ -56,7 +56,7 @@ package struct BroadcastCursor: Codable, Hashable, Sendable {
 extension BroadcastCursor {
     init(encoded: [UInt8]) throws(MalformedBytes) {
         var reader = ByteReader(encoded)
-        func next() throws(MalformedBytes) -> Int { Int(UInt32(clamping: try reader.readVariable())) }
+        func next() throws(MalformedBytes) -> Int { Int(UInt32(clamping: try reader.readVarint())) }
         try self.init(queued: next(), unsubscribed: next(), suppressed: next(), removed: next(), failed: next())
         while !reader.isAtEnd {
             let (domain, index) = try (reader.readText(), next())

@@ -13,8 +13,8 @@ internal import Synchronization
 /// Runs the broadcasts whose journals this node owns, and the upkeep of lists and broadcasts.
 package final class BroadcastHost: Sendable {
     /// The range of the pause between steps, in seconds. It doubles while no broadcast makes progress.
-    private static let pauses = 0.004...0.25
-    private static let reviewInterval = Duration.seconds(5)
+    private static let stepDelaySecondsRange = 0.004...0.25
+    private static let stallCheckInterval = Duration.seconds(5)
 
     let services: NodeServices
     private let activity = ActivityBuffer()
@@ -22,11 +22,11 @@ package final class BroadcastHost: Sendable {
     private let upkeepSleeper = Sleeper("list-upkeep")
     /// The state of each broadcast that this node runs. The value is nil while a step of the broadcast is in progress.
     private let runs = Mutex<[JournalID: BroadcastRun?]>([:])
-    private let stalled = Mutex<[Problem]>([])
+    private let stallProblems = Mutex<[Problem]>([])
 
     package init(_ services: NodeServices) { self.services = services }
 
-    package var problems: [Problem] { stalled.withLock { $0 } }
+    package var problems: [Problem] { stallProblems.withLock { $0 } }
 
     func wake() { sleeper.wake() }
 
@@ -56,7 +56,7 @@ package final class BroadcastHost: Sendable {
     /// Runs the steps of different broadcasts concurrently, so that a slow one delays no other. Returns when its task is cancelled.
     package func run() async {
         await withDiscardingTaskGroup { group in
-            var pause = BroadcastHost.pauses.upperBound
+            var pause = BroadcastHost.stepDelaySecondsRange.upperBound
             while !Task.isCancelled {
                 // Read `runs` first. Otherwise a step could end between the reads, and the next would use a stale status.
                 let known = runs.withLock { $0 }
@@ -74,7 +74,10 @@ package final class BroadcastHost: Sendable {
                     group.addTask { await self.step(run, status) }
                 }
                 let hasChanged = await sleeper.sleep(seconds: pause)
-                pause = hasChanged ? BroadcastHost.pauses.lowerBound : min(pause * 2, BroadcastHost.pauses.upperBound)
+                pause =
+                    hasChanged
+                    ? BroadcastHost.stepDelaySecondsRange.lowerBound
+                    : min(pause * 2, BroadcastHost.stepDelaySecondsRange.upperBound)
             }
         }
         runs.withLock { $0 = [:] }
@@ -100,12 +103,12 @@ package final class BroadcastHost: Sendable {
             do throws(ServiceError) {
                 try await activity.flush(to: ListStore(store: store))
                 guard Clock.instant() >= nextReview else { continue }
-                nextReview = Clock.instant() + BroadcastHost.reviewInterval
-                try await review(BroadcastStore(store: store))
+                nextReview = Clock.instant() + BroadcastHost.stallCheckInterval
+                try await checkForStalledBroadcasts(BroadcastStore(store: store))
                 try await ListStore(store: store).discardRemoved()
                 guard Clock.instant() >= nextReports else { continue }
                 nextReports = Clock.instant() + .minutes(10)
-                try await BroadcastReports(services: services, store: BroadcastStore(store: store)).saveDue()
+                try await BroadcastReports(services: services, store: BroadcastStore(store: store)).refreshDueReports()
                 try await BroadcastStore(store: store).discardOldAudiences(at: Clock.wall())
             } catch {
                 report(error, after: &lastError)
@@ -119,7 +122,7 @@ package final class BroadcastHost: Sendable {
     }
 
     /// Finds the broadcasts that need the operator, and cleans up after those that have lost their journal.
-    private func review(_ store: BroadcastStore) async throws(ServiceError) {
+    private func checkForStalledBroadcasts(_ store: BroadcastStore) async throws(ServiceError) {
         var problems: [Problem] = []
         for broadcast in try await store.unfinished(at: Clock.wall()) {
             if broadcast.isOrphaned, broadcast.isCancelled || broadcast.progress.sent != nil {
@@ -128,14 +131,14 @@ package final class BroadcastHost: Sendable {
             } else if broadcast.state == .interrupted {
                 let reason =
                     broadcast.isStarted
-                    ? "no node has reported on it since \(broadcast.updated.rfc3339)"
+                    ? "no node has reported on it since \(broadcast.progressUpdatedAt.rfc3339)"
                     : "its node failed while starting it, so send it again"
                 problems.append(Problem(broadcast, reason))
             } else if broadcast.state == .sending, broadcast.progress.isBlocked {
                 problems.append(Problem(broadcast, broadcast.progress.waitingFor ?? ""))
             }
         }
-        stalled.withLock { [problems] in $0 = problems }
+        stallProblems.withLock { [problems] in $0 = problems }
     }
 }
 

@@ -29,7 +29,7 @@ struct BroadcastLauncher {
         self.request = request
         self.draft = draft
         let (id, now) = await service.services.producers.allotJournalID()
-        broadcast = Broadcast(id: id, definition: draft.definition, updated: now, now: now)
+        broadcast = Broadcast(id: id, definition: draft.definition, progressUpdatedAt: now, loadedAt: now)
     }
 
     private var services: NodeServices { service.services }
@@ -51,17 +51,20 @@ struct BroadcastLauncher {
             let unfinished = try await store.unfinished(at: services.state.time())
             return .found(unfinished.filter { $0.definition.list == draft.definition.list }.map(\.asAbandoned))
         case .cancelAbandoned(let id):
-            try await service.confirm(store.cancel(id), as: .init("cancelled \(id), which never started"))
+            try await service.auditAndRequireMajority(
+                store.cancel(id), as: .init("cancelled \(id), which never started"))
         case .confirmCancellation(let id): return outcome(of: try await store.cancel(id))
         case .readStatus(let other, let delay, _):
             // A cancelled task only uses up its attempts sooner.
             if delay > .zero { try? await Task.sleep(for: delay) }
             return .status(try await store.find(other.id, at: services.state.time())?.status)
         case .check(let includingUnstarted):
-            warnings = try await checkAgainstOthers(includingUnstarted: includingUnstarted).warnings
+            warnings = try await checkForDuplicates(includingUnstarted: includingUnstarted).warnings
             try checkAudienceSize()
-        case .store: return outcome(of: try await store.create(broadcast, draft.content, audience: draft.selection.ids))
-        case .recheck: return .found(try await checkAgainstOthers(includingUnstarted: true).cancelled)
+        case .store:
+            return outcome(
+                of: try await store.create(broadcast, draft.content, audience: draft.selection.concatenatedContactIDs))
+        case .recheck: return .found(try await checkForDuplicates(includingUnstarted: true).cancelled)
         case .openJournal:
             let cursor = CursorRecord(BroadcastCursor().encoded)
             return outcome(of: await services.producers.produce(.open(broadcast.id, cursor)))
@@ -89,8 +92,8 @@ struct BroadcastLauncher {
     /// Rejects a duplicate of a recent broadcast, so that a client that retries its request does not mail everyone twice.
     ///
     /// - Returns: The warnings, and the cancelled broadcasts that this one would repeat if they had queued mail.
-    private func checkAgainstOthers(includingUnstarted: Bool) async throws(ServiceError) -> (
-        warnings: [String], cancelled: [Launch.Other]
+    private func checkForDuplicates(includingUnstarted: Bool) async throws(ServiceError) -> (
+        warnings: [String], cancelled: [Launch.OtherBroadcast]
     ) {
         let id = broadcast.id
         let new = draft.definition
@@ -114,16 +117,16 @@ struct BroadcastLauncher {
         }
         let start = new.sendAt.flatMap { WallTime(rfc3339: $0) } ?? (isTimeAgreed ? now : nil)
         var warnings: [String] = []
-        var cancelled: [Launch.Other] = []
+        var cancelled: [Launch.OtherBroadcast] = []
         for other in others where other.definition.list == new.list && (other.isStarted || includingUnstarted) {
             let start = start ?? other.start
             let hasQueued = other.progress.cursor.queued > 0
-            if let warning = try other.overlap(with: new, starting: start, hasQueued: hasQueued) {
+            if let warning = try other.checkOverlap(with: new, starting: start, hasQueued: hasQueued) {
                 warnings.append(warning)
             }
             guard other.isCancelled else { continue }
-            do { _ = try other.overlap(with: new, starting: start, hasQueued: true) } catch {
-                cancelled.append(Launch.Other(other.id, other.status, conflict: error))
+            do { _ = try other.checkOverlap(with: new, starting: start, hasQueued: true) } catch {
+                cancelled.append(Launch.OtherBroadcast(other.id, other.status, conflictError: error))
             }
         }
         return (warnings, cancelled)
@@ -136,15 +139,16 @@ extension Broadcast {
             isStarted: isStarted, isCancelled: isCancelled, finalCount: isFinished ? progress.cursor.queued : nil)
     }
 
-    fileprivate var asAbandoned: BroadcastLauncher.Launch.Other {
+    fileprivate var asAbandoned: BroadcastLauncher.Launch.OtherBroadcast {
         let conflict = ServiceError(
             "the broadcast \(id) seemed abandoned and was cancelled just as it started; to reach the "
                 + "other contacts, add --rest-of \(id)", .conflict)
-        return .init(id, status, conflict: conflict)
+        return .init(id, status, conflictError: conflict)
     }
 
     /// Throws if a new broadcast to the same list would repeat this one, and returns a warning if it might.
-    fileprivate func overlap(with new: Definition, starting newStart: WallTime, hasQueued: Bool) throws(ServiceError)
+    fileprivate func checkOverlap(with new: Definition, starting newStart: WallTime, hasQueued: Bool)
+        throws(ServiceError)
         -> String?
     {
         let (old, subject) = (definition, "the broadcast \(id) (\(state.rawValue))")

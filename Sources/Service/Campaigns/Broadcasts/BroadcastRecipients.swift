@@ -8,11 +8,11 @@ internal import Primitives
 struct RemainingAudience: Sendable {
     fileprivate let cursor: BroadcastCursor
     /// The index in the audience by contact id; `Int.max` for a contact whose queued message was cancelled.
-    fileprivate var indices: [String: Int] = [:]
+    fileprivate var audienceIndexByContactID: [String: Int] = [:]
     fileprivate(set) var warnings: [String] = []
 
     func contains(_ id: String, _ contact: Contact) -> Bool {
-        indices[id, default: -1] >= cursor.next(in: cursor.pass(of: contact.domain))
+        audienceIndexByContactID[id, default: -1] >= cursor.nextContactIndex(in: cursor.passKey(of: contact.domain))
     }
 }
 
@@ -29,7 +29,7 @@ extension CampaignService {
         async throws(ServiceError) -> BroadcastRecipients
     {
         // Message ids have the time of whichever node owned the journal, so the range allows for wrong clocks.
-        let end = (broadcast.isFinished ? broadcast.updated : broadcast.now) + .hours(1)
+        let end = (broadcast.isFinished ? broadcast.progressUpdatedAt : broadcast.loadedAt) + .hours(1)
         guard let until = WallTime(rfc3339: before ?? end.rfc3339) else {
             throw ServiceError("before: expected the value of next in the previous page")
         }
@@ -41,7 +41,7 @@ extension CampaignService {
             .since: query.since.rfc3339, .until: until.rfc3339, .limit: "\(query.limit)", .user: key,
             .tag: broadcast.tag, .state: state?.name,
         ]
-        let found = try await HistoryService(services).mail(query, parameters: parameters)
+        let found = try await HistoryService(services).findMail(query, parameters: parameters)
         guard found.endedAt == nil else { throw ServiceError("the history search timed out; try again", .unavailable) }
         // A full page may end within a millisecond, so all rows of that millisecond go to the next page.
         let last = found.mail.count < query.limit ? nil : found.mail.last?.accepted
@@ -69,7 +69,7 @@ extension CampaignService {
         let total = services.history == nil ? nil : try await reports.report(of: broadcast).total
         let cancelled = total?.cancelled ?? 0
         let isRecorded = total?.accepted ?? 0 >= cursor.queued && total?.waiting ?? 0 == 0
-        guard broadcast.isFinished, isRecorded || broadcast.now - broadcast.updated > .minutes(1) else {
+        guard broadcast.isFinished, isRecorded || broadcast.loadedAt - broadcast.progressUpdatedAt > .minutes(1) else {
             throw ServiceError("the broadcast \(id) is still being cancelled; try again in a moment", .conflict)
         }
         var index = cursor.passes?.values.min() ?? cursor.position
@@ -80,13 +80,15 @@ extension CampaignService {
         }
         while index < definition.contacts {
             for contact in try await store.audience(of: id, from: index, limit: .max) {
-                (rest.indices[contact], index) = (index, index + 1)
+                (rest.audienceIndexByContactID[contact], index) = (index, index + 1)
             }
         }
         var (page, dropped) = (BroadcastRecipients(recipients: []), 0)
         while dropped < cancelled {
             page = try await recipients(of: broadcast, before: page.next, state: .cancelled)
-            for recipient in page.recipients { rest.indices[definition.list.id(of: recipient.email)] = .max }
+            for recipient in page.recipients {
+                rest.audienceIndexByContactID[definition.list.id(of: recipient.email)] = .max
+            }
             dropped += page.recipients.count
             if page.next == nil { break }
         }

@@ -10,7 +10,7 @@ struct BroadcastReports {
 
     func report(of broadcast: Broadcast) async throws(ServiceError) -> BroadcastStore.SavedReport {
         // Message ids have the time of whichever node owned the journal, so the range allows for wrong clocks.
-        let end = broadcast.isFinished ? broadcast.updated : broadcast.now
+        let end = broadcast.isFinished ? broadcast.progressUpdatedAt : broadcast.loadedAt
         var query = ReportQuery(since: broadcast.start + .hours(-1), until: end + .hours(1))
         (query.by, query.user, query.tag) = (.month, broadcast.definition.list.key, broadcast.tag)
         query.links = .whole
@@ -23,19 +23,19 @@ struct BroadcastReports {
             if isExpired || !answer.silent.isEmpty || answer.total.accepted * 2 < saved.total.accepted { return saved }
         }
         return .init(
-            total: answer.total, links: answer.links ?? [], counted: broadcast.now.rfc3339,
+            total: answer.total, links: answer.links ?? [], counted: broadcast.loadedAt.rfc3339,
             isPartial: !answer.silent.isEmpty)
     }
 
     /// Refreshes the saved reports of broadcasts. A report is due when the time since it was saved exceeds a quarter of the
     /// broadcast's age, so older broadcasts are refreshed less often. Any node may do this.
-    func saveDue() async throws(ServiceError) {
+    func refreshDueReports() async throws(ServiceError) {
         guard let retention = services.process.currentConfiguration.history.retention else { return }
         let now = await services.state.time()
         try await store.forEach(at: now) { broadcast throws(ServiceError) in
             let age = now - broadcast.start
             guard age < retention, broadcast.progress.cursor.queued > 0 else {
-                return now - broadcast.id.ulid.time < retention + Broadcast.longestDelay
+                return now - broadcast.id.ulid.time < retention + Broadcast.maximumScheduleDelay
             }
             let saved = try await store.savedReport(of: broadcast.id).flatMap { WallTime(rfc3339: $0.counted) }
             guard saved.map({ now - $0 > age / 4 }) ?? true else { return true }

@@ -11,13 +11,13 @@ internal import SendingAPI
 /// Sends one broadcast while this node owns its journal. The state that a new owner needs is in the journal and the store.
 struct BroadcastRun {
     /// The maximum number of messages whose first delivery attempt has not finished.
-    private static let window = 500
+    private static let maximumMessagesInFlight = 500
     private static let batchSize = 100
-    /// Limits the queue, as `window` ignores deferred mail. Allows this many unfinished messages, plus one per four finished ones.
+    /// Limits the queue, as `maximumMessagesInFlight` ignores deferred mail. Allows this many unfinished messages, plus one per four finished ones.
     private static let deferredAllowance = 1000
-    private static let maximumFailures = 20
+    private static let maximumRecordedFailures = 20
     /// How long a broadcast may be missing from the store before it is abandoned: long enough to refill a damaged store.
-    private static let missingTimeout = Duration.hours(1)
+    private static let missingFromStoreTimeout = Duration.hours(1)
     private static let progressInterval = Duration.milliseconds(500)
     private static let idleInterval = Duration.milliseconds(200)
 
@@ -25,7 +25,7 @@ struct BroadcastRun {
     private let store: BroadcastStore
     private var mail: BulkMail?
     private var progress: Broadcast.Progress?
-    private var missingSince: WallTime?
+    private var missingFromStoreSince: WallTime?
     private var announcement = StartAnnouncement.setStarted
     /// No more contacts are processed before this time. Set after an error, or when a limit is reached.
     private var retryAt: WallTime?
@@ -44,7 +44,7 @@ struct BroadcastRun {
         guard var broadcast = try await store.find(status.journal, at: now) else {
             return await abandon(status, at: now)
         }
-        missingSince = nil
+        missingFromStoreSince = nil
         if announcement != .complete, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
             return try await announceStart(of: broadcast.id)
         }
@@ -62,10 +62,10 @@ struct BroadcastRun {
         defer { self.progress = progress }
         let isExpanded = progress.cursor.isComplete(contacts: broadcast.definition.contacts)
         // Paused and held messages are not in flight either, although they may never have been tried.
-        let isStopped = status.unfinished > 0 && (status.cursor.isPaused || broadcast.hold(among: held) != nil)
+        let isStopped = status.unfinished > 0 && (status.cursor.isPaused || broadcast.matchingHold(among: held) != nil)
         let isAllTried = isExpanded && status.inFlight == 0 && !isStopped
         // Mark it as sent only once its events are in the log, so that a report requested right afterwards is complete.
-        if isAllTried, status.isCollected, !broadcast.isCancelled {
+        if isAllTried, status.areEventsCollected, !broadcast.isCancelled {
             progress.sent = progress.sent ?? now.rfc3339
         }
         if status.unfinished == 0, progress.sent != nil || broadcast.isCancelled {
@@ -73,7 +73,8 @@ struct BroadcastRun {
         }
         var hasChanged = false
         if status.cursor.isPaused != (broadcast.isPaused || broadcast.isCancelled) {
-            hasChanged = await move(status, to: CursorRecord(status.cursor.value, isPaused: !status.cursor.isPaused))
+            hasChanged = await advanceCursor(
+                status, to: CursorRecord(status.cursor.value, isPaused: !status.cursor.isPaused))
         } else if broadcast.isCancelled {
             hasChanged = await cancelMessages(of: broadcast)
         } else if isExpanded {
@@ -81,11 +82,11 @@ struct BroadcastRun {
         } else if broadcast.isPaused || broadcast.state == .scheduled {
             idleUntil = Clock.instant() + BroadcastRun.idleInterval
         } else if !broadcast.awaitsAgreedTime, now >= retryAt ?? now {
-            hasChanged = await expand(broadcast, status, &progress, at: now)
+            hasChanged = await enqueueNextContacts(broadcast, status, &progress, at: now)
         }
-        let interval = progress == broadcast.progress ? Broadcast.heartbeat : BroadcastRun.progressInterval
+        let interval = progress == broadcast.progress ? Broadcast.heartbeatInterval : BroadcastRun.progressInterval
         // Also publish if `updated` is in the future, so that setting the clock back does not stop the heartbeat.
-        if !broadcast.isFinished, !(.zero..<interval).contains(now - broadcast.updated) {
+        if !broadcast.isFinished, !(.zero..<interval).contains(now - broadcast.progressUpdatedAt) {
             try await store.publish(progress, of: broadcast.id)
         }
         return hasChanged
@@ -104,7 +105,9 @@ struct BroadcastRun {
     }
 
     /// Appends messages and the new cursor. False if the cursor or the owner has changed; the next step then rereads the cursor.
-    private func move(_ status: ProducerStatus, adding messages: [ProducedMessage] = [], to cursor: CursorRecord) async
+    private func advanceCursor(
+        _ status: ProducerStatus, adding messages: [ProducedMessage] = [], to cursor: CursorRecord
+    ) async
         -> Bool
     {
         await host.services.producers.produce(.append(status.journal, old: status.cursor, messages, new: cursor))
@@ -113,14 +116,14 @@ struct BroadcastRun {
 
     /// Abandons a broadcast that stays missing from the store. It was stored before its journal opened, so the store is damaged.
     private mutating func abandon(_ status: ProducerStatus, at now: WallTime) async -> Bool {
-        let since = missingSince ?? now
-        missingSince = since
-        guard now - since > BroadcastRun.missingTimeout, await host.services.storage.isStoreCurrent() else {
+        let since = missingFromStoreSince ?? now
+        missingFromStoreSince = since
+        guard now - since > BroadcastRun.missingFromStoreTimeout, await host.services.storage.isStoreCurrent() else {
             return false
         }
         let reason = "\(status.journal) is not in the store, so its remaining contacts get no mail"
         host.services.process.log.log("broadcast-failed", .error, [.init("reason", reason)])
-        return await move(status, to: CursorRecord())
+        return await advanceCursor(status, to: CursorRecord())
     }
 
     private func finish(_ broadcast: Broadcast, _ progress: Broadcast.Progress, _ status: ProducerStatus)
@@ -128,7 +131,7 @@ struct BroadcastRun {
     {
         let hasRest = !progress.cursor.isComplete(contacts: broadcast.definition.contacts)
         guard try await store.finish(broadcast, progress, keepingAudience: hasRest) == .done,
-            await move(status, to: CursorRecord())
+            await advanceCursor(status, to: CursorRecord())
         else {
             return false
         }
@@ -142,7 +145,8 @@ struct BroadcastRun {
     }
 
     private func cancelMessages(of broadcast: Broadcast) async -> Bool {
-        let ids = await host.services.producers.unfinishedMessages(in: broadcast.id, limit: BroadcastRun.window)
+        let ids = await host.services.producers.unfinishedMessages(
+            in: broadcast.id, limit: BroadcastRun.maximumMessagesInFlight)
         return await withTaskGroup(of: CommandAnswer.self) { [queue = host.services.queue] group in
             for id in ids {
                 group.addTask {
@@ -155,22 +159,25 @@ struct BroadcastRun {
 
     // MARK: Expanding
 
-    private mutating func expand(
+    private mutating func enqueueNextContacts(
         _ broadcast: Broadcast, _ status: ProducerStatus, _ progress: inout Broadcast.Progress, at now: WallTime
     ) async -> Bool {
         let allowed =
             BroadcastRun.deferredAllowance + (progress.cursor.queued - status.unfinished) / 4 - status.unfinished
         (progress.isBlocked, retryAt) = (false, nil)
-        guard status.inFlight + BroadcastRun.batchSize <= BroadcastRun.window, allowed > 0, status.room > 0 else {
+        guard status.inFlight + BroadcastRun.batchSize <= BroadcastRun.maximumMessagesInFlight, allowed > 0,
+            status.remainingCapacity > 0
+        else {
             progress.waitingFor =
                 allowed <= 0
-                ? "deferred or held messages to leave the queue" : status.room == 0 ? "room in the queue" : "upstreams"
+                ? "deferred or held messages to leave the queue"
+                : status.remainingCapacity == 0 ? "room in the queue" : "upstreams"
             return false
         }
         do throws(ServiceError) {
             progress.waitingFor = nil
             let hasChanged = try await sendBatch(
-                of: broadcast, status, limit: min(BroadcastRun.batchSize, status.room), &progress)
+                of: broadcast, status, limit: min(BroadcastRun.batchSize, status.remainingCapacity), &progress)
             if progress.waitingFor != nil { retryAt = now + .seconds(1) }
             return hasChanged
         } catch {
@@ -185,21 +192,21 @@ struct BroadcastRun {
     ) async throws(ServiceError) -> Bool {
         let (list, contacts) = (broadcast.definition.list, broadcast.definition.contacts)
         var (cursor, suspended) = (progress.cursor, await suspendedDomains())
-        let passes = (cursor.passes?.keys.sorted() ?? [BroadcastCursor.others]).filter {
-            cursor.next(in: $0) < contacts
+        let passes = (cursor.passes?.keys.sorted() ?? [BroadcastCursor.otherDomainsPass]).filter {
+            cursor.nextContactIndex(in: $0) < contacts
         }
         guard let pass = passes.first(where: { !suspended.contains($0) }) else {
             throw ServiceError(
                 "mail to \(passes.joined(separator: ", ")) is suspended; all other contacts are done", .conflict)
         }
-        let start = cursor.next(in: pass)
+        let start = cursor.nextContactIndex(in: pass)
         let ids = try await store.audience(of: broadcast.id, from: start, limit: limit)
         let found = try await ListStore(store: store.store).contacts(ids, in: list)
         guard found.count == ids.count else {
             throw ServiceError("this node's store lacks some of its contacts", .failed)
         }
         var due: [String: Contact] = [:]
-        for case (let id, let contact?) in found where cursor.pass(of: contact.domain) == pass {
+        for case (let id, let contact?) in found where cursor.passKey(of: contact.domain) == pass {
             if !suspended.contains(contact.domain) || !cursor.postpone(contact.domain, from: start) {
                 due[id] = contact
             }
@@ -218,17 +225,18 @@ struct BroadcastRun {
                     cursor.failed += 1
                     failures.append((id, contact.address, reason))
                 case .deferred(let reason):
-                    progress.waitingFor = reason.omitting(contact.address)
+                    progress.waitingFor = reason.redacting(contact.address)
                     break batch
                 case .prepared(let prepared): (submission, cursor.queued) = (prepared, cursor.queued + 1)
                 }
-            } else if found[id] == .some(nil), pass == BroadcastCursor.others {
+            } else if found[id] == .some(nil), pass == BroadcastCursor.otherDomainsPass {
                 cursor.removed += 1
             }
             cursor.advance(pass, to: index + 1, contacts: contacts)
             if let submission { messages.append(ProducedMessage(submission, cursor: cursor.encoded)) }
         }
-        guard cursor != progress.cursor, await move(status, adding: messages, to: CursorRecord(cursor.encoded)) else {
+        guard cursor != progress.cursor, await advanceCursor(status, adding: messages, to: CursorRecord(cursor.encoded))
+        else {
             return false
         }
         progress.cursor = cursor
@@ -237,8 +245,8 @@ struct BroadcastRun {
             host.services.process.log.log(
                 "broadcast-contact-failed", .warning,
                 [.init("id", broadcast.id.description), .init("to", address), .init("reason", reason)])
-            guard progress.failures.count < BroadcastRun.maximumFailures else { continue }
-            progress.failures.append(.init(contact: id, reason: reason.omitting(address)))
+            guard progress.failures.count < BroadcastRun.maximumRecordedFailures else { continue }
+            progress.failures.append(.init(contact: id, reason: reason.redacting(address)))
         }
         return true
     }
@@ -276,7 +284,7 @@ struct BroadcastRun {
 
 extension String {
     /// Replaces the address in a failure reason, because erasure does not search the stored progress.
-    fileprivate func omitting(_ address: String) -> String { replacing(bytes: address, with: "the recipient") }
+    fileprivate func redacting(_ address: String) -> String { replacing(bytes: address, with: "the recipient") }
 }
 
 extension Broadcast {

@@ -16,7 +16,7 @@ extension CampaignService {
         let content: BroadcastContent
         let selection: Selection
         let sender: BulkSender
-        let warnings, missing: [String]
+        let warnings, missingVariables: [String]
     }
 
     func startBroadcast(_ asked: BroadcastRequest) async throws(ServiceError) -> BroadcastAnswer {
@@ -34,15 +34,15 @@ extension CampaignService {
         var launcher = await BroadcastLauncher(self, store, asked, draft)
         try await launcher.run()
         var answer = launcher.broadcast.answer
-        (answer.unsubscribed, answer.missing) = (draft.selection.unsubscribed, draft.missing)
-        answer.unsubscribedElsewhere = draft.selection.unsubscribedElsewhere
+        (answer.unsubscribed, answer.missing) = (draft.selection.unsubscribedCount, draft.missingVariables)
+        answer.unsubscribedElsewhere = draft.selection.unsubscribedElsewhereCount
         answer.warnings = draft.warnings + launcher.warnings
         guard asked.dryRun != true else {
             answer.id = nil
             return answer
         }
         host.wake()
-        let subject = "\(launcher.broadcast.id): \(draft.definition.template) to \(list.subject)"
+        let subject = "\(launcher.broadcast.id): \(draft.definition.template) to \(list.auditSubject)"
         await audit(.init(subject, count: draft.definition.contacts))
         return answer
     }
@@ -55,7 +55,7 @@ extension CampaignService {
         let store = try await broadcastStore()
         let draft = try await draft(asked, tag: nil, keepingIDs: false, store)
         let (list, lists) = (draft.definition.list, ListStore(store: store.store))
-        var answer = BroadcastTest(messages: [], missing: draft.missing, warnings: draft.warnings)
+        var answer = BroadcastTest(messages: [], missing: draft.missingVariables, warnings: draft.warnings)
         for address in addresses {
             guard try await lists.unsubscribed([address], from: list) == [nil] else {
                 throw ServiceError(
@@ -67,10 +67,10 @@ extension CampaignService {
                 let id = try await draft.sender.sendTest(to: .init(contact, as: address))
                 answer.messages.append(.init(id: id.description, to: address, contact: contact.address))
             } catch {
-                throw ServiceError("\(address): \(error.sentence)", ServiceError(error).kind)
+                throw ServiceError("\(address): \(error.textWithField)", ServiceError(error).kind)
             }
         }
-        await audit(.init("\(draft.definition.template) for \(list.subject)", count: addresses.count))
+        await audit(.init("\(draft.definition.template) for \(list.auditSubject)", count: addresses.count))
         return answer
     }
 
@@ -100,24 +100,24 @@ extension CampaignService {
             let earlier = try await find(id, store)
             guard earlier.definition.list == list else {
                 throw ServiceError(
-                    "the broadcast \(earlier.id) went to another list, \(earlier.definition.list.subject)")
+                    "the broadcast \(earlier.id) went to another list, \(earlier.definition.list.auditSubject)")
             }
             (definition.restOf, rest) = (earlier.id.description, try await self.remainingAudience(of: earlier, store))
         }
         let selection = try await Selection(
-            of: list, filter: definition.filter, rest: rest, survey: AudienceSurvey(content),
+            of: list, filter: definition.filter, rest: rest, survey: AudienceContentCheck(content),
             otherLists: asked.excludeUnsubscribed == true ? .exclude : .count, keepingIDs: keepingIDs,
             at: now, store.store)
-        guard let survey = selection.survey, !selection.sample.isEmpty else {
-            let reason = selection.contacts == 0 ? "is empty" : "has no subscribed contact that matches"
+        guard let survey = selection.contentCheck, !selection.sample.isEmpty else {
+            let reason = selection.contactCount == 0 ? "is empty" : "has no subscribed contact that matches"
             throw ServiceError("the list \(list.name) \(reason), so there is nobody to send to", .conflict)
         }
-        definition.contacts = selection.matched
+        definition.contacts = selection.matchedCount
         do {
             let (warnings, missing) = try await survey.check(with: sender)
             return Draft(
                 definition: definition, content: content, selection: selection, sender: sender,
-                warnings: selection.warnings + (rest?.warnings ?? []) + warnings, missing: missing)
+                warnings: selection.warnings + (rest?.warnings ?? []) + warnings, missingVariables: missing)
         } catch {
             throw ServiceError(error)
         }
@@ -138,7 +138,8 @@ extension CampaignService {
         if let layout = content.template.layout {
             content.layout = try await templates.content(of: layout, version: nil, for: key)
         }
-        if let tag = ([content.template, content.layout].lazy.compactMap { $0.flatMap(BulkMail.foreignTag) }).first {
+        if let tag = ([content.template, content.layout].lazy.compactMap { $0.flatMap(BulkMail.foreignMergeTag) }).first
+        {
             throw ServiceError(
                 "the template \(name) contains \(tag), which a broadcast does not fill in; write {{NAME}} or {{unsubscribe_url}}"
             )
@@ -156,7 +157,7 @@ extension CampaignService {
             return last == nil
         }
         if let last { return last }
-        let senders = await services.stored(SendingKey.self).first { $0.name == list.key }?.senders ?? []
+        let senders = await services.recordValues(SendingKey.self).first { $0.name == list.key }?.senders ?? []
         guard senders.count == 1, senders[0].contains(bytes: "@"), !senders[0].contains(bytes: "*") else {
             throw ServiceError(
                 "from: the first broadcast to a list needs a sender, such as --from 'News <news@example.com>'")
@@ -171,8 +172,9 @@ extension CampaignService {
                 "sendAt: expected a time with its zone, such as 2027-01-15T08:00:00Z, got \(text.prefix(100))")
         }
         guard time >= now + .minutes(-5) else { throw ServiceError("the start time \(time.rfc3339) is in the past") }
-        guard time <= now + Broadcast.longestDelay else {
-            throw ServiceError("the start time \(time.rfc3339) is more than \(Broadcast.longestDelay.short) away")
+        guard time <= now + Broadcast.maximumScheduleDelay else {
+            throw ServiceError(
+                "the start time \(time.rfc3339) is more than \(Broadcast.maximumScheduleDelay.short) away")
         }
         return time.rfc3339
     }

@@ -20,14 +20,14 @@ package struct BroadcastStore: Sendable {
     /// Each part has its own store entry, so that no concurrent write can undo a cancellation or the final progress.
     private enum Part: String { case active, started, paused, cancelled, progress, final, template, layout, report }
 
-    private static let definitions = "broadcasts"
-    private static let parts = "broadcast-parts"
-    private static let audiences = "broadcast-audiences"
+    private static let definitionsCollection = "broadcasts"
+    private static let partsCollection = "broadcast-parts"
+    private static let audiencesCollection = "broadcast-audiences"
     /// The number of contact ids in one store entry of an audience.
     private static let chunkSize = 10_000
     private static let chunksPerWrite = 8
     /// Only the `active` part has this far-future expiry, so the store's expiry index lists exactly the unfinished broadcasts.
-    private static let activeExpiry = WallTime(milliseconds: 1 << 50)
+    private static let activeMarkerExpiry = WallTime(milliseconds: 1 << 50)
 
     /// How long a cancelled broadcast's audience is kept, so that the contacts that it did not reach can still be mailed.
     static let remainingAudienceRetention = Duration.days(30)
@@ -38,7 +38,8 @@ package struct BroadcastStore: Sendable {
 
     private static func marker(_ id: JournalID, _ part: Part, isSet: Bool = true) -> StoreEntry {
         StoreEntry(
-            collection: parts, key: key(id, part), value: isSet ? [1] : [], expiry: part == .active ? activeExpiry : nil
+            collection: partsCollection, key: key(id, part), value: isSet ? [1] : [],
+            expiry: part == .active ? activeMarkerExpiry : nil
         )
     }
 
@@ -48,8 +49,8 @@ package struct BroadcastStore: Sendable {
         let wanted = [Part.started, .paused, .cancelled, .progress, .final].map { BroadcastStore.key(id, $0) }
         let (stored, parts) = try await store.query { file throws(DatabaseError) in
             try (
-                file.entry(id.description, in: BroadcastStore.definitions),
-                file.entries(wanted, in: BroadcastStore.parts)
+                file.entry(id.description, in: BroadcastStore.definitionsCollection),
+                file.entries(wanted, in: BroadcastStore.partsCollection)
             )
         }
         guard let stored else { return nil }
@@ -59,9 +60,9 @@ package struct BroadcastStore: Sendable {
         let progress = entry(.final) ?? entry(.progress)
         let broadcast = Broadcast(
             id: id, definition: try stored.decoded(), progress: try progress?.decoded() ?? .init(),
-            updated: (progress ?? stored).time, isStarted: progress != nil || entry(.started) != nil,
+            progressUpdatedAt: (progress ?? stored).time, isStarted: progress != nil || entry(.started) != nil,
             isPaused: entry(.paused) != nil, isCancelled: entry(.cancelled) != nil,
-            isFinished: entry(.final) != nil, now: now)
+            isFinished: entry(.final) != nil, loadedAt: now)
         // Validate the counts, because a restored backup can contain arbitrary numbers.
         let counts =
             broadcast.progress.cursor.counts + [broadcast.definition.contacts, broadcast.progress.inQueue]
@@ -81,7 +82,7 @@ package struct BroadcastStore: Sendable {
         while let before = next {
             let page = try await store.query { file throws(DatabaseError) in
                 try file.entries(
-                    in: BroadcastStore.definitions, after: "", before: before, descending: true, limit: 100)
+                    in: BroadcastStore.definitionsCollection, after: "", before: before, descending: true, limit: 100)
             }
             for entry in page {
                 if let key, try (entry.decoded() as Broadcast.Definition).list.key != key { continue }
@@ -96,8 +97,10 @@ package struct BroadcastStore: Sendable {
 
     func unfinished(at now: WallTime) async throws(ServiceError) -> [Broadcast] {
         let active = try await store.query { file throws(DatabaseError) in
-            try file.scanExpiring(BroadcastStore.parts, after: .init(after: now), containing: nil, limit: 10_000)
-                .entries
+            try file.scanExpiring(
+                BroadcastStore.partsCollection, after: .init(after: now), containing: nil, limit: 10_000
+            )
+            .entries
         }
         var found: [Broadcast] = []
         for case let id? in active.map({ ULID(text: $0.key.prefix(ULID.textSize)) }) {
@@ -109,17 +112,18 @@ package struct BroadcastStore: Sendable {
     func content(of id: JournalID) async throws(ServiceError) -> BroadcastContent {
         guard
             let template: TemplateContent = try await store.value(
-                BroadcastStore.key(id, .template), in: BroadcastStore.parts)
+                BroadcastStore.key(id, .template), in: BroadcastStore.partsCollection)
         else { throw ServiceError("this node's store lacks its template", .failed) }
         return BroadcastContent(
-            template: template, layout: try await store.value(BroadcastStore.key(id, .layout), in: BroadcastStore.parts)
+            template: template,
+            layout: try await store.value(BroadcastStore.key(id, .layout), in: BroadcastStore.partsCollection)
         )
     }
 
     /// The next contact ids: at least one, and at most `limit`.
     func audience(of id: JournalID, from position: Int, limit: Int) async throws(ServiceError) -> [String] {
         let (chunk, index) = position.quotientAndRemainder(dividingBy: BroadcastStore.chunkSize)
-        let bytes = try await store.bytes("\(id) \(chunk)", in: BroadcastStore.audiences) ?? []
+        let bytes = try await store.bytes("\(id) \(chunk)", in: BroadcastStore.audiencesCollection) ?? []
         let ids = stride(from: index * Contact.idLength, to: bytes.count, by: Contact.idLength).prefix(limit).map {
             String(decoding: bytes[$0...].prefix(Contact.idLength), as: UTF8.self)
         }
@@ -128,11 +132,11 @@ package struct BroadcastStore: Sendable {
     }
 
     func hasAudience(_ id: JournalID) async throws(ServiceError) -> Bool {
-        try await store.bytes("\(id) 0", in: BroadcastStore.audiences) != nil
+        try await store.bytes("\(id) 0", in: BroadcastStore.audiencesCollection) != nil
     }
 
     func savedReport(of id: JournalID) async throws(ServiceError) -> SavedReport? {
-        try await store.value(BroadcastStore.key(id, .report), in: BroadcastStore.parts)
+        try await store.value(BroadcastStore.key(id, .report), in: BroadcastStore.partsCollection)
     }
 
     // MARK: Writing
@@ -143,12 +147,13 @@ package struct BroadcastStore: Sendable {
     {
         let id = broadcast.id
         var entries = try [
-            StoreEntry(id.description, in: BroadcastStore.definitions, json: broadcast.definition),
+            StoreEntry(id.description, in: BroadcastStore.definitionsCollection, json: broadcast.definition),
             BroadcastStore.marker(id, .active),
-            StoreEntry(BroadcastStore.key(id, .template), in: BroadcastStore.parts, json: content.template),
+            StoreEntry(BroadcastStore.key(id, .template), in: BroadcastStore.partsCollection, json: content.template),
         ]
         if let layout = content.layout {
-            entries.append(try StoreEntry(BroadcastStore.key(id, .layout), in: BroadcastStore.parts, json: layout))
+            entries.append(
+                try StoreEntry(BroadcastStore.key(id, .layout), in: BroadcastStore.partsCollection, json: layout))
         }
         let chunkBytes = BroadcastStore.chunkSize * Contact.idLength
         for (number, start) in stride(from: 0, to: audience.count, by: chunkBytes).enumerated() {
@@ -157,7 +162,8 @@ package struct BroadcastStore: Sendable {
                 entries = []
             }
             let ids = Array(audience[start...].prefix(chunkBytes))
-            entries.append(StoreEntry(collection: BroadcastStore.audiences, key: "\(id) \(number)", value: ids))
+            entries.append(
+                StoreEntry(collection: BroadcastStore.audiencesCollection, key: "\(id) \(number)", value: ids))
         }
         return try await store.save(entries)
     }
@@ -175,8 +181,9 @@ package struct BroadcastStore: Sendable {
     }
 
     func publish(_ progress: Broadcast.Progress, of id: JournalID) async throws(ServiceError) {
-        let entry = try StoreEntry(BroadcastStore.key(id, .progress), in: BroadcastStore.parts, json: progress)
-        try await store.change { _ throws(DatabaseError) in ([entry], ()) }
+        let entry = try StoreEntry(
+            BroadcastStore.key(id, .progress), in: BroadcastStore.partsCollection, json: progress)
+        try await store.updateAtomically { _ throws(DatabaseError) in ([entry], ()) }
     }
 
     /// Records the final progress, and removes the entries that are needed only while sending.
@@ -185,7 +192,7 @@ package struct BroadcastStore: Sendable {
     {
         let id = broadcast.id
         return try await store.save(
-            [StoreEntry(BroadcastStore.key(id, .final), in: BroadcastStore.parts, json: progress)]
+            [StoreEntry(BroadcastStore.key(id, .final), in: BroadcastStore.partsCollection, json: progress)]
                 + [Part.active, .started, .progress, .template, .layout].map {
                     BroadcastStore.marker(id, $0, isSet: false)
                 }
@@ -195,10 +202,10 @@ package struct BroadcastStore: Sendable {
     func discardOldAudiences(at now: WallTime) async throws(ServiceError) {
         try await forEach(at: now) { broadcast throws(ServiceError) in
             if broadcast.isCancelled, broadcast.isFinished,
-                now - broadcast.updated > BroadcastStore.remainingAudienceRetention,
+                now - broadcast.progressUpdatedAt > BroadcastStore.remainingAudienceRetention,
                 try await hasAudience(broadcast.id)
             {
-                try await store.change { _ throws(DatabaseError) in (removalOfAudience(broadcast), ()) }
+                try await store.updateAtomically { _ throws(DatabaseError) in (removalOfAudience(broadcast), ()) }
             }
             return now - broadcast.id.ulid.time < .days(365)
         }
@@ -206,11 +213,13 @@ package struct BroadcastStore: Sendable {
 
     private func removalOfAudience(_ broadcast: Broadcast) -> [StoreEntry] {
         let chunks = (broadcast.definition.contacts + BroadcastStore.chunkSize - 1) / BroadcastStore.chunkSize
-        return (0..<chunks).map { StoreEntry(removing: "\(broadcast.id) \($0)", in: BroadcastStore.audiences) }
+        return (0..<chunks).map {
+            StoreEntry(removing: "\(broadcast.id) \($0)", in: BroadcastStore.audiencesCollection)
+        }
     }
 
     func save(_ report: SavedReport, of id: JournalID) async throws(ServiceError) {
-        let entry = try StoreEntry(BroadcastStore.key(id, .report), in: BroadcastStore.parts, json: report)
-        try await store.change { _ throws(DatabaseError) in ([entry], ()) }
+        let entry = try StoreEntry(BroadcastStore.key(id, .report), in: BroadcastStore.partsCollection, json: report)
+        try await store.updateAtomically { _ throws(DatabaseError) in ([entry], ()) }
     }
 }

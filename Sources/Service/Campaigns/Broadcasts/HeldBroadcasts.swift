@@ -8,7 +8,7 @@ extension CampaignService {
         guard let key = scopes.first?.user else { return [] }
         let ids = try await broadcastStore().unfinished(at: services.state.time())
             .filter { $0.definition.list.key == key && !$0.isFinished && !$0.isCancelled }
-            .filter { $0.hold(among: scopes) != nil }.map(\.id.description)
+            .filter { $0.matchingHold(among: scopes) != nil }.map(\.id.description)
         for id in ids where !isDryRun { _ = try await cancelBroadcast(id) }
         return ids
     }

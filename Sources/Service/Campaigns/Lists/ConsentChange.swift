@@ -26,10 +26,10 @@ struct ConsentChange {
     {
         func scopes(_ subject: Unsubscription) -> [Unsubscription] {
             var everyList = subject
-            everyList.list = MailingList.all
+            everyList.list = MailingList.wildcardName
             return [subject, everyList]
         }
-        if !dryRun { try await store.reveal(subjects.map(\.address), user: list.key, list: list.name) }
+        if !dryRun { try await store.restorePlainEntries(subjects.map(\.address), user: list.key, list: list.name) }
         let existing = try await store.find(subjects.flatMap(scopes))
         // An export shows an opt-out from all lists as an opt-out from this list. Reimporting it must not add a second entry.
         let new = optOuts.filter { $1.merged(existing[$0]) != existing[$0] && $1 != existing[scopes($0)[1]] }.map {

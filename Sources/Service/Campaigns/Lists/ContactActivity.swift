@@ -42,7 +42,7 @@ final class ActivityBuffer: Sendable {
     /// The limit on pending entries, which is reached only while the store is unwritable (see `status`). Further activity is
     /// recorded only in the event log.
     private static let capacity = 100_000
-    private static let perTransaction = 2000
+    private static let entriesPerTransaction = 2000
 
     private let pending = Mutex<[Subject: WallTime]>([:])
 
@@ -53,10 +53,10 @@ final class ActivityBuffer: Sendable {
 
     /// Stores a batch of pending times. Activity of addresses that are on none of the key's lists is discarded.
     func flush(to lists: ListStore) async throws(ServiceError) {
-        let batch = pending.withLock { Array($0.prefix(ActivityBuffer.perTransaction)) }
+        let batch = pending.withLock { Array($0.prefix(ActivityBuffer.entriesPerTransaction)) }
         guard !batch.isEmpty else { return }
-        let collections = Dictionary(grouping: lists.stored, by: \.key).mapValues { $0.map(\.collection) }
-        try await lists.store.change { file throws(DatabaseError) in
+        let collections = Dictionary(grouping: lists.locallyStoredLists, by: \.key).mapValues { $0.map(\.collection) }
+        try await lists.store.updateAtomically { file throws(DatabaseError) in
             var entries: [StoreEntry] = []
             for (subject, time) in batch {
                 for collection in collections[subject.key] ?? []

@@ -40,9 +40,9 @@ package struct ContactsChange: Codable, Sendable {
         package var text: String
     }
 
-    /// `maximumCount` limits the contacts per request, and `maximumInList` those per list.
-    package static let maximumCount = 5000
-    package static let maximumInList = 5_000_000
+    /// `maximumContactsPerRequest` limits the contacts per request, and `maximumContactsPerList` those per list.
+    package static let maximumContactsPerRequest = 5000
+    package static let maximumContactsPerList = 5_000_000
 
     package var key: String
     /// Whether the request created the list.

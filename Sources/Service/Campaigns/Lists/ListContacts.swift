@@ -8,9 +8,9 @@ internal import Submission
 
 extension CampaignService {
     private static let maximumLists = 100
-    private static let maximumPage = 2000
+    private static let maximumPageSize = 2000
 
-    struct Row {
+    struct ContactRow {
         var address: String
         var attributes: [Contact.Attribute]
         /// `true`, or the time of the unsubscribe.
@@ -29,12 +29,12 @@ extension CampaignService {
             let found = try await store.contacts(list.ids(of: address), in: list).values.compactMap(\.self)
             return ContactsAnswer(contacts: try await store.describe(found, in: list))
         }
-        let page = try await store.page(of: list, after: after, limit: min(limit, Self.maximumPage))
+        let page = try await store.page(of: list, after: after, limit: min(limit, Self.maximumPageSize))
         return ContactsAnswer(contacts: try await store.describe(page.contacts, in: list), next: page.next)
     }
 
     /// Creates the list if it does not exist.
-    func addContacts(_ rows: [Row], to listName: String, key: String?, dryRun: Bool) async throws(ServiceError)
+    func addContacts(_ rows: [ContactRow], to listName: String, key: String?, dryRun: Bool) async throws(ServiceError)
         -> ContactsChange
     {
         try Self.checkCount(rows.count, "contacts")
@@ -47,7 +47,7 @@ extension CampaignService {
         var consent = ConsentChange(list)
         for (index, row) in rows.enumerated() {
             do throws(ContactError) {
-                let contact = try Contact(address: row.address, added: now)
+                let contact = try Contact(address: row.address, addedAt: now)
                 valid.append((index, contact, row.attributes))
                 let origin = row.origin ?? (apiKey == nil ? .operator : .application)
                 let optOut = row.unsubscribed.map { OptOut(origin, at: WallTime(rfc3339: $0) ?? now) }
@@ -56,9 +56,10 @@ extension CampaignService {
                 change.refused.append(.init(index: index, text: error.description))
             }
         }
-        try await checkRoom(for: valid.map(\.contact), in: list, store)
+        try await checkListCapacity(for: valid.map(\.contact), in: list, store)
         if change.created, !dryRun {
-            try await confirm(try await store.create(list, at: now), as: .init("the new list \(list.subject)"))
+            try await auditAndRequireMajority(
+                try await store.create(list, at: now), as: .init("the new list \(list.auditSubject)"))
         }
         // Record the unsubscribes before adding the contacts, so that none of them is briefly subscribed.
         try await services.withEvents { events throws(DatabaseError) in
@@ -67,7 +68,7 @@ extension CampaignService {
         change = try await store.merge(valid, into: list, change, dryRun: dryRun)
         change.refused.sort { $0.index < $1.index }
         let count = change.added + change.updated + change.unsubscribed + (change.optedIn ?? 0)
-        if !dryRun { try await confirm(count, in: list, store) }
+        if !dryRun { try await awaitMajorityAndAudit(count, in: list, store) }
         return change
     }
 
@@ -83,7 +84,7 @@ extension CampaignService {
         var change = ContactsChange(key: list.key)
         change.removed = try await store.remove(ids, from: list.collection, dryRun: dryRun)
         change.unchanged = max(0, addresses.count - change.removed)
-        if !dryRun { try await confirm(change.removed, in: list, store) }
+        if !dryRun { try await awaitMajorityAndAudit(change.removed, in: list, store) }
         return change
     }
 
@@ -93,17 +94,19 @@ extension CampaignService {
     }
 
     private static func checkCount(_ count: Int, _ field: String) throws(ServiceError) {
-        guard count > ContactsChange.maximumCount else { return }
-        throw ServiceError("\(field): expected at most \(ContactsChange.maximumCount) in one request", .tooLarge)
+        guard count > ContactsChange.maximumContactsPerRequest else { return }
+        throw ServiceError(
+            "\(field): expected at most \(ContactsChange.maximumContactsPerRequest) in one request", .tooLarge)
     }
 
     private func newList(_ name: String, key: String?, _ store: ListStore) async throws(ServiceError) -> ListID {
-        guard TemplateStore.isName(name), name.utf8.count <= 100, ![MailingList.all, ".", ".."].contains(name) else {
+        guard TemplateStore.isName(name), name.utf8.count <= 100, ![MailingList.wildcardName, ".", ".."].contains(name)
+        else {
             throw ServiceError(
                 "\"\(name.prefix(200))\": expected a name of 1 to 100 bytes without slashes or control characters")
         }
-        let keys = await services.stored(SendingKey.self).map(\.name)
-        guard let owner = try owner(key) ?? (keys.count == 1 ? keys[0] : nil) else {
+        let keys = await services.recordValues(SendingKey.self).map(\.name)
+        guard let owner = try effectiveAPIKey(key) ?? (keys.count == 1 ? keys[0] : nil) else {
             let remedy = keys.isEmpty ? "create one with baton key add NAME" : "select one with --key"
             throw ServiceError("the new list \(name) needs the API key that will send its mail; \(remedy)")
         }
@@ -121,22 +124,24 @@ extension CampaignService {
         return try await store.newID(key: owner, name: name)
     }
 
-    private func checkRoom(for contacts: [Contact], in list: ListID, _ store: ListStore) async throws(ServiceError) {
-        guard store.count(list) + contacts.count > ContactsChange.maximumInList else { return }
+    private func checkListCapacity(for contacts: [Contact], in list: ListID, _ store: ListStore)
+        async throws(ServiceError)
+    {
+        guard store.count(list) + contacts.count > ContactsChange.maximumContactsPerList else { return }
         let ids = Set(contacts.map { list.id(of: $0.address) })
         let known = try await store.contacts(Array(ids), in: list).values.count { $0 != nil }
-        guard store.count(list) + ids.count - known > ContactsChange.maximumInList else { return }
+        guard store.count(list) + ids.count - known > ContactsChange.maximumContactsPerList else { return }
         throw ServiceError(
-            "a list can have at most \(ContactsChange.maximumInList) contacts; start another one", .conflict)
+            "a list can have at most \(ContactsChange.maximumContactsPerList) contacts; start another one", .conflict)
     }
 
     /// Waits for a majority even if nothing changed, because the request may repeat one that timed out. An application's
     /// own sign-ups are not audited.
-    private func confirm(_ count: Int, in list: ListID, _ store: ListStore)
+    private func awaitMajorityAndAudit(_ count: Int, in list: ListID, _ store: ListStore)
         async throws(ServiceError)
     {
         let outcome = try await store.store.save([])
         if outcome == .done, count == 0 || apiKey != nil { return }
-        try await confirm(outcome, as: .init(list.subject, count: count))
+        try await auditAndRequireMajority(outcome, as: .init(list.auditSubject, count: count))
     }
 }

@@ -129,20 +129,22 @@ package struct ContactRemovalRequest: CampaignRequest, Encodable {
 
 /// Not `Encodable`, because an import encodes each contact while it reads the file.
 package struct ContactsRequest: CampaignRequest {
-    package static let fields = [BodyField("contacts", .list, members: CampaignService.Row.fields), BodyField("key")]
+    package static let fields = [
+        BodyField("contacts", .list, members: CampaignService.ContactRow.fields), BodyField("key"),
+    ]
 
     let key: String?
     let dryRun: Bool
-    let contacts: [CampaignService.Row]
+    let contacts: [CampaignService.ContactRow]
 
     package init(_ fields: inout ObjectReader) throws(RequestError) {
         key = try fields.nonEmptyText("key")
         dryRun = try fields.boolean("dryRun") == true
-        contacts = try fields.objects("contacts").map(CampaignService.Row.init)
+        contacts = try fields.objects("contacts").map(CampaignService.ContactRow.init)
     }
 }
 
-extension CampaignService.Row {
+extension CampaignService.ContactRow {
     fileprivate static let fields = [
         BodyField("email"), BodyField("attributes", .object), BodyField("unsubscribed"), BodyField("origin"),
         BodyField("optIn"),
@@ -161,13 +163,15 @@ extension CampaignService.Row {
         }
         if let text = try fields.text("origin") {
             origin = OptOut.Origin(rawValue: text)
-            if origin == nil { throw RequestError(.malformed, fields.path("origin"), OptOut.Origin.expectation) }
+            if origin == nil {
+                throw RequestError(.malformed, fields.path("origin"), OptOut.Origin.expectedValuesMessage)
+            }
             if unsubscribed == nil { throw RequestError(.malformed, fields.path("origin"), "needs unsubscribed") }
         }
         hasOptedIn = try fields.boolean("optIn") == true
         // Ignore the read-only fields, so that a contact from a response can be posted back unchanged.
         fields.ignore("added", "opened", "clicked")
-        try fields.end()
+        try fields.rejectUnreadFields()
     }
 }
 

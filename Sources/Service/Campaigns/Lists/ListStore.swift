@@ -34,8 +34,8 @@ extension ListID {
 
 /// Lists, their segments and their contacts in the replicated store.
 struct ListStore: Sendable {
-    private static let lists = "lists"
-    private static let segments = "segments"
+    private static let listsCollection = "lists"
+    private static let segmentsCollection = "segments"
 
     let store: Store
 
@@ -44,7 +44,7 @@ struct ListStore: Sendable {
     /// The current generation of each list, sorted by API key and list name.
     func all(of key: String? = nil) async throws(ServiceError) -> [(id: ListID, created: String)] {
         var newest: [[String]: (id: ListID, created: String)] = [:]
-        for entry in try await store.entries(in: ListStore.lists, prefix: key.map { $0 + "\t" } ?? "") {
+        for entry in try await store.entries(in: ListStore.listsCollection, prefix: key.map { $0 + "\t" } ?? "") {
             guard let id = ListID(entryKey: entry.key), id.generation > newest[[id.key, id.name]]?.id.generation ?? 0
             else { continue }
             newest[[id.key, id.name]] = (id, String(decoding: entry.value, as: UTF8.self))
@@ -56,7 +56,8 @@ struct ListStore: Sendable {
     func newID(key: String, name: String) async throws(ServiceError) -> ListID {
         let prefix = "\(key)\t\(name)\t"
         let used = try await store.query { file throws(DatabaseError) in
-            try file.entries(in: ListStore.lists, after: prefix, before: prefix + "~", descending: false, limit: .max)
+            try file.entries(
+                in: ListStore.listsCollection, after: prefix, before: prefix + "~", descending: false, limit: .max)
         }
         let last = used.filter(\.value.isEmpty).compactMap { ListID(entryKey: $0.key)?.generation }.max() ?? 0
         return ListID(key: key, name: name, generation: last + 1)
@@ -64,22 +65,22 @@ struct ListStore: Sendable {
 
     func create(_ list: ListID, at time: WallTime) async throws(ServiceError) -> RecordOutcome {
         try await store.save([
-            StoreEntry(collection: ListStore.lists, key: list.entryKey, value: Array(time.rfc3339.utf8))
+            StoreEntry(collection: ListStore.listsCollection, key: list.entryKey, value: Array(time.rfc3339.utf8))
         ])
     }
 
     /// Removes the list and its segments. Each node deletes the contacts later, in `discardRemoved`.
     func remove(_ list: ListID) async throws(ServiceError) -> RecordOutcome {
-        let segments = try await store.entries(in: ListStore.segments, prefix: list.entryKey + "\t")
+        let segments = try await store.entries(in: ListStore.segmentsCollection, prefix: list.entryKey + "\t")
         return try await store.save(
-            [StoreEntry(removing: list.entryKey, in: ListStore.lists)]
+            [StoreEntry(removing: list.entryKey, in: ListStore.listsCollection)]
                 + segments.map { StoreEntry(removing: $0.key, in: $0.collection) })
     }
 
     func count(_ list: ListID) -> Int { store.status.counts[list.collection] ?? 0 }
 
     /// The lists that have contacts in this node's file, including removed ones.
-    var stored: [ListID] {
+    var locallyStoredLists: [ListID] {
         store.status.counts.keys.compactMap {
             $0.removing(prefix: ListID.collectionPrefix).flatMap(ListID.init(entryKey:))
         }
@@ -87,11 +88,11 @@ struct ListStore: Sendable {
 
     /// Deletes the contacts of removed lists from this node's file.
     func discardRemoved() async throws(ServiceError) {
-        for list in stored {
+        for list in locallyStoredLists {
             var hasMore = true
             while hasMore {
                 hasMore = try await store.query { file throws(DatabaseError) in
-                    guard try file.entry(list.entryKey, in: ListStore.lists)?.value.isEmpty == true else {
+                    guard try file.entry(list.entryKey, in: ListStore.listsCollection)?.value.isEmpty == true else {
                         return false
                     }
                     return try file.discard(collection: list.collection, limit: 2000)
@@ -104,7 +105,7 @@ struct ListStore: Sendable {
 
     func segments(of list: ListID) async throws(ServiceError) -> [ListAnswer.Segment] {
         let prefix = list.entryKey + "\t"
-        return try await store.entries(in: ListStore.segments, prefix: prefix).map {
+        return try await store.entries(in: ListStore.segmentsCollection, prefix: prefix).map {
             .init(name: $0.key.removing(prefix: prefix) ?? "", filter: String(decoding: $0.value, as: UTF8.self))
         }
     }
@@ -112,7 +113,8 @@ struct ListStore: Sendable {
     /// An empty filter removes the segment.
     func setSegment(_ name: String, of list: ListID, filter: String) async throws(ServiceError) -> RecordOutcome {
         try await store.save([
-            StoreEntry(collection: ListStore.segments, key: "\(list.entryKey)\t\(name)", value: Array(filter.utf8))
+            StoreEntry(
+                collection: ListStore.segmentsCollection, key: "\(list.entryKey)\t\(name)", value: Array(filter.utf8))
         ])
     }
 
@@ -127,7 +129,7 @@ struct ListStore: Sendable {
     ) async throws(ServiceError) -> ContactsChange {
         // Hashing here keeps it off the store's thread.
         let ids = rows.map { list.id(of: $0.contact.address) }
-        return try await store.change { [collection = list.collection] file throws(DatabaseError) in
+        return try await store.updateAtomically { [collection = list.collection] file throws(DatabaseError) in
             var (change, known, changed) = (change, [String: Contact](), Set<String>())
             for entry in try file.entries(ids, in: collection) { known[entry.key] = try entry.contact() }
             for (id, row) in zip(ids, rows) {
@@ -157,7 +159,7 @@ struct ListStore: Sendable {
 
     /// Removes these contacts from this node's store, and returns how many of them existed.
     func remove(_ ids: [String], from collection: String, dryRun: Bool = false) async throws(ServiceError) -> Int {
-        try await store.change { file throws(DatabaseError) in
+        try await store.updateAtomically { file throws(DatabaseError) in
             let existing = try file.entries(Array(Set(ids)), in: collection).filter { !$0.value.isEmpty }
             return (dryRun ? [] : existing.map { StoreEntry(removing: $0.key, in: collection) }, existing.count)
         }
@@ -165,7 +167,7 @@ struct ListStore: Sendable {
 
     /// Removes an address from all lists, with the times of its opens and clicks.
     func erase(_ address: String) async throws(ServiceError) {
-        for list in stored { _ = try await remove(list.ids(of: address), from: list.collection) }
+        for list in locallyStoredLists { _ = try await remove(list.ids(of: address), from: list.collection) }
         for collection in store.status.counts.keys {
             guard let key = ContactActivity.key(ofCollection: collection) else { continue }
             _ = try await remove(Contact.ids(of: address, key: key), from: collection)
@@ -197,7 +199,7 @@ struct ListStore: Sendable {
     /// When and how each of these addresses unsubscribed from the list, or from all lists of its key.
     func unsubscribed(_ addresses: [String], from list: ListID) async throws(ServiceError) -> [OptOut?] {
         let subjects = addresses.map { address in
-            [list.name, MailingList.all].map { Unsubscription(user: list.key, list: $0, address: address) }
+            [list.name, MailingList.wildcardName].map { Unsubscription(user: list.key, list: $0, address: address) }
         }
         let found: [Unsubscription: OptOut]
         do { found = try await Unsubscriptions(store: store).find(subjects.flatMap(\.self)) } catch {
@@ -214,7 +216,8 @@ struct ListStore: Sendable {
         return contacts.enumerated().map { index, contact in
             ContactAnswer(
                 email: contact.address, attributes: Dictionary(contact.attributes.map { ($0.name, $0.value) }) { $1 },
-                added: contact.added.rfc3339, opened: opens[ids[index]]?.rfc3339, clicked: clicks[ids[index]]?.rfc3339,
+                added: contact.addedAt.rfc3339, opened: opens[ids[index]]?.rfc3339,
+                clicked: clicks[ids[index]]?.rfc3339,
                 unsubscribed: unsubscribed[index]?.at.rfc3339, origin: unsubscribed[index]?.origin.rawValue)
         }
     }

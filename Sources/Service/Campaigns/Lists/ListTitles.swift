@@ -4,11 +4,13 @@ internal import Store
 
 /// The store collection of lists' public titles, by API key and list name. As with unsubscribes, no contact list of that name has
 /// to exist, because a message can name any list.
-private let titles = "list-titles"
+private let listTitlesCollection = "list-titles"
 
 extension NodeServices {
     package func title(ofList name: String, key: String) async throws(ServiceError) -> String? {
-        try await storage.store()?.bytes("\(key)\t\(name)", in: titles).map { String(decoding: $0, as: UTF8.self) }
+        try await storage.store()?.bytes("\(key)\t\(name)", in: listTitlesCollection).map {
+            String(decoding: $0, as: UTF8.self)
+        }
     }
 }
 
@@ -23,20 +25,24 @@ extension CampaignService {
         }
         let lists = try await listStore()
         let owner =
-            if let owner = try owner(key) { owner } else { try await existingList(name, key: nil, lists).id.key }
-        let entry = StoreEntry(collection: titles, key: "\(owner)\t\(name)", value: Array(title.utf8))
-        if Ensure.isRequested, await services.catchUp(),
+            if let owner = try effectiveAPIKey(key) { owner } else {
+                try await existingList(name, key: nil, lists).id.key
+            }
+        let entry = StoreEntry(collection: listTitlesCollection, key: "\(owner)\t\(name)", value: Array(title.utf8))
+        if EnsureMode.isRequested, await services.catchUpStore(),
             try await services.title(ofList: name, key: owner) ?? "" == title
         {
             return DoneAnswer(text: "\(name) of \(owner) already has this title")
         }
         guard
-            try await lists.store.entries(in: titles, prefix: owner + "\t").count(where: { $0.key != entry.key })
+            try await lists.store.entries(in: listTitlesCollection, prefix: owner + "\t").count(where: {
+                $0.key != entry.key
+            })
                 < Self.maximumTitles
         else {
             throw ServiceError("a key can have at most \(Self.maximumTitles) titles; remove one first", .conflict)
         }
-        try await confirm(try await lists.store.save([entry]), as: .init("\(name) of \(owner)"))
+        try await auditAndRequireMajority(try await lists.store.save([entry]), as: .init("\(name) of \(owner)"))
         return DoneAnswer(text: "the unsubscribe page of \(name) of \(owner) shows \"\(title.isEmpty ? name : title)\"")
     }
 }

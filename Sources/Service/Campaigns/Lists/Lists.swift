@@ -9,7 +9,7 @@ extension CampaignService {
     package func lists(key: String?) async throws(ServiceError) -> ListsAnswer {
         guard let store = await services.storage.store().map(ListStore.init) else { return ListsAnswer(lists: []) }
         var lists: [ListAnswer] = []
-        for (id, created) in try await store.all(of: owner(key)) {
+        for (id, created) in try await store.all(of: effectiveAPIKey(key)) {
             lists.append(
                 ListAnswer(
                     name: id.name, key: id.key, contacts: store.count(id), created: created,
@@ -31,13 +31,13 @@ extension CampaignService {
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         let unfinished = try await BroadcastStore(store: store.store).unfinished(at: services.state.time())
-        if let user = unfinished.first(where: { $0.definition.list == list && $0.needsList }) {
+        if let user = unfinished.first(where: { $0.definition.list == list && $0.hasContactsToProcess }) {
             throw ServiceError(
                 "a broadcast still uses this list; first run: baton broadcast cancel \(user.id)", .conflict)
         }
         let count = store.count(list)
-        try await confirm(try await store.remove(list), as: .init(list.subject, count: count))
-        return DoneAnswer(text: "the list \(list.subject) is removed; its unsubscribes stay in force")
+        try await auditAndRequireMajority(try await store.remove(list), as: .init(list.auditSubject, count: count))
+        return DoneAnswer(text: "the list \(list.auditSubject) is removed; its unsubscribes stay in force")
     }
 
     func addSegment(_ name: String, filter: String, to listName: String, key: String?) async throws(ServiceError)
@@ -54,15 +54,15 @@ extension CampaignService {
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         let segments = try await store.segments(of: list)
-        if Ensure.isRequested, segments.contains(where: { $0.name == name && $0.filter == filter }) {
+        if EnsureMode.isRequested, segments.contains(where: { $0.name == name && $0.filter == filter }) {
             return DoneAnswer(text: "the segment \(name) of \(list.name) already has this filter")
         }
         guard segments.count(where: { $0.name != name }) < Self.maximumSegments else {
             throw ServiceError(
                 "a list can have at most \(Self.maximumSegments) segments; remove one first", .conflict)
         }
-        try await confirm(
-            try await store.setSegment(name, of: list, filter: filter), as: .init("\(name) in \(list.subject)")
+        try await auditAndRequireMajority(
+            try await store.setSegment(name, of: list, filter: filter), as: .init("\(name) in \(list.auditSubject)")
         )
         return DoneAnswer(text: "the segment \(name) of \(list.name) is saved")
     }
@@ -74,8 +74,8 @@ extension CampaignService {
         guard try await store.segments(of: list).contains(where: { $0.name == name }) else {
             throw Self.unknownSegmentError(name, in: list)
         }
-        try await confirm(
-            try await store.setSegment(name, of: list, filter: ""), as: .init("\(name) in \(list.subject)"))
+        try await auditAndRequireMajority(
+            try await store.setSegment(name, of: list, filter: ""), as: .init("\(name) in \(list.auditSubject)"))
         return DoneAnswer(text: "the segment \(name) of \(list.name) is removed")
     }
 
@@ -88,7 +88,8 @@ extension CampaignService {
         let found = try await Selection(
             of: list, filter: filter, keepingIDs: false, at: services.state.time(), store.store)
         return SegmentPreview(
-            filter: filter, contacts: found.contacts, matched: found.matched, unsubscribed: found.unsubscribed,
+            filter: filter, contacts: found.contactCount, matched: found.matchedCount,
+            unsubscribed: found.unsubscribedCount,
             sample: try await store.describe(Array(found.sample.prefix(limit)), in: list), warnings: found.warnings)
     }
 
@@ -122,7 +123,7 @@ extension CampaignService {
     func findList(_ name: String, key: String?, _ store: ListStore) async throws(ServiceError) -> (
         id: ListID, created: String
     )? {
-        let owner = try owner(key)
+        let owner = try effectiveAPIKey(key)
         var found = try await store.all(of: owner).filter { $0.id.name == name }
         if found.isEmpty {
             try await services.waitForStore()
@@ -149,5 +150,5 @@ extension CampaignService {
 
 extension ListID {
     /// The list's name in the audit log.
-    var subject: String { "\(name) of \(key)" }
+    var auditSubject: String { "\(name) of \(key)" }
 }

@@ -9,13 +9,13 @@ extension Endpoints {
         .get("templates/{name}", .read, "baton template show")
     package static let addTemplate = Endpoint<TemplateRequest, SavedTemplate>
         .post("templates", .operate, audit: "template add")
-        .accepting(.name, .key, .ids, .tag, .keep, .content)
+        .acceptingFields(.name, .key, .ids, .tag, .keep, .content)
     package static let previewTemplate = Endpoint<TemplateRequest, TemplatePreview>
         .post("templates/preview", .operate, audit: "template preview")
-        .accepting(.name, .key, .version, .content, .data).checkingMembers([])
+        .acceptingFields(.name, .key, .version, .content, .data).acceptingNestedFields([])
     package static let removeTemplate = Endpoint<TemplateRequest, DoneAnswer>
         .post("templates/{name}/remove", .operate, audit: "template remove")
-        .accepting(.key)
+        .acceptingFields(.key)
 }
 
 extension TemplateRequest: SharedRequest {

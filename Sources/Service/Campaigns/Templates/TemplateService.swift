@@ -39,7 +39,7 @@ package struct TemplateService: Service {
         var (asked, previous) = (asked, TemplateContent?.none)
         let found = try await store.versions(of: asked.name ?? "", owner: asked.key)
         if let newest = found.first { previous = try await store.content(of: newest) }
-        if let previous, let names = asked.keep { try asked.content?.keep(names, of: previous) }
+        if let previous, let names = asked.keep { try asked.content?.copyFields(names, of: previous) }
         let (name, content) = try await validate(asked, store)
         let old = found.filter { $0.version.name == name }
         let ids = asked.ids ?? old.first?.version.ids ?? []
@@ -55,7 +55,7 @@ package struct TemplateService: Service {
         let deleted = try Self.versionsToDelete(from: old, forTag: asked.tag)
         let growth = deleted.reduce(content.size) { $0 - $1.version.bytes }
         let now = await services.state.time()
-        try await Self.checkRoom(for: name, of: asked.key, adding: growth, store, at: now)
+        try await Self.checkStorageQuota(for: name, of: asked.key, adding: growth, store, at: now)
         let version = TemplateVersion(
             name: name, key: asked.key, version: try await store.nextVersion(of: name, owner: asked.key), ids: ids,
             tag: asked.tag, dialect: content.dialect, bytes: content.size, by: caller.name, at: now.rfc3339)
@@ -63,22 +63,22 @@ package struct TemplateService: Service {
         let warnings =
             try await lost.map {
                 "the previous version's \($0.key) is left out; to keep it, save again with --\($0.key)"
-            } + outdatedBroadcasts(by: version, store, at: now)
-        try await confirm(
+            } + warningsForBroadcastsOutdated(by: version, store, at: now)
+        try await auditAndRequireMajority(
             try await store.add(version, content, deleting: deleted),
-            as: .init("\(version.subject), version \(version.version)"))
+            as: .init("\(version.auditSubject), version \(version.version)"))
         return SavedTemplate(
             template: version, changed: true, deletedVersions: deleted.map(\.version.version), warnings: warnings)
     }
 
     /// Warns about unfinished broadcasts that use the template. Each keeps its own copy, so a new version does not affect it.
-    private func outdatedBroadcasts(by new: TemplateVersion, _ templates: TemplateStore, at now: WallTime)
+    private func warningsForBroadcastsOutdated(by new: TemplateVersion, _ templates: TemplateStore, at now: WallTime)
         async throws(ServiceError) -> [String]
     {
         let store = BroadcastStore(store: templates.store)
         var warnings: [String] = []
         for broadcast in try await store.unfinished(at: now)
-        where broadcast.needsList && [nil, broadcast.definition.list.key].contains(new.key) {
+        where broadcast.hasContactsToProcess && [nil, broadcast.definition.list.key].contains(new.key) {
             // The copy is gone if the broadcast has just finished.
             let layout = try? await store.content(of: broadcast.id).template.layout
             guard [broadcast.definition.template, layout].contains(new.name) else { continue }
@@ -103,7 +103,7 @@ package struct TemplateService: Service {
         guard asked.ids?.count ?? 0 <= Self.maximumIDs else {
             throw ServiceError("ids: expected at most \(Self.maximumIDs)")
         }
-        if let key = asked.key, await !services.stored(SendingKey.self).contains(where: { $0.name == key }) {
+        if let key = asked.key, await !services.recordValues(SendingKey.self).contains(where: { $0.name == key }) {
             throw ServiceError("no key is named \(key); see baton key list", .notFound)
         }
         guard content.layout != name else { throw ServiceError("layout: a template cannot be its own layout") }
@@ -114,7 +114,7 @@ package struct TemplateService: Service {
         return (name, content)
     }
 
-    private static func checkRoom(
+    private static func checkStorageQuota(
         for name: String, of owner: String?, adding bytes: Int, _ store: TemplateStore, at now: WallTime
     ) async throws(ServiceError) {
         func hasRoom(_ usage: (count: Int, bytes: Int)) -> Bool {
@@ -150,8 +150,9 @@ package struct TemplateService: Service {
         let store = try await templateStore()
         let entries = try await store.versions(of: name, owner: key)
         guard let newest = entries.first?.version else { throw Self.noTemplate(name, key) }
-        try await confirm(try await store.remove(entries), as: .init(newest.subject, count: entries.count))
-        return DoneAnswer(text: "the template \(newest.subject) is removed with all its versions")
+        try await auditAndRequireMajority(
+            try await store.remove(entries), as: .init(newest.auditSubject, count: entries.count))
+        return DoneAnswer(text: "the template \(newest.auditSubject) is removed with all its versions")
     }
 
     /// Renders a stored template, or the content in the request.
@@ -169,7 +170,7 @@ package struct TemplateService: Service {
             let (output, dialect) = try library.render(asked.name ?? "the template", version: nil, data, field: "")
             return TemplatePreview(
                 subject: output.parts[.subject], text: output.parts[.text], html: output.parts[.html],
-                missing: output.missing, rejected: dialect.requiresValues && !output.missing.isEmpty)
+                missing: output.missingVariables, rejected: dialect.requiresValues && !output.missingVariables.isEmpty)
         }
     }
 
@@ -186,8 +187,10 @@ package struct TemplateService: Service {
         async throws(ServiceError) -> Value
     {
         let thread = WorkThread("templates")
-        defer { thread.abandon() }
-        do { return try await thread.run { Result(catching: work) }.get() } catch { throw ServiceError(error.sentence) }
+        defer { thread.stopWithoutWaiting() }
+        do { return try await thread.run { Result(catching: work) }.get() } catch {
+            throw ServiceError(error.textWithField)
+        }
     }
 
     private func templateStore() async throws(ServiceError) -> TemplateStore {
@@ -206,7 +209,7 @@ extension TemplateContent {
         ["subject": \.subject, "text": \.text, "html": \.html, "layout": \.layout, "defaults": \.defaults]
     }
 
-    fileprivate mutating func keep(_ names: [String], of previous: TemplateContent) throws(ServiceError) {
+    fileprivate mutating func copyFields(_ names: [String], of previous: TemplateContent) throws(ServiceError) {
         if names.contains("dialect") { dialect = previous.dialect }
         for name in names where name != "dialect" {
             guard let member = Self.members.first(where: { $0.key == name })?.value else {
@@ -218,5 +221,5 @@ extension TemplateContent {
 }
 
 extension TemplateVersion {
-    fileprivate var subject: String { key.map { "\(name) of \($0)" } ?? name }
+    fileprivate var auditSubject: String { key.map { "\(name) of \($0)" } ?? name }
 }

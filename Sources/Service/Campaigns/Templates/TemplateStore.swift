@@ -14,18 +14,18 @@ package struct TemplateStore: Sendable {
         let version: TemplateVersion
     }
 
-    static let versions = "templates"
-    private static let contents = "template-contents"
-    private static let ids = "template-ids"
+    static let versionsCollection = "templates"
+    private static let contentsCollection = "template-contents"
+    private static let aliasesCollection = "template-ids"
     /// A store key contains this number minus the version, so that the newest version sorts first.
-    private static let lastVersion = 999_999_999
+    private static let maximumVersionNumber = 999_999_999
 
     /// The contents that were used lately, by their store key. A version's content never changes.
     private static let cache = Mutex<[String: TemplateContent]>([:])
-    private static let maximumCached = 32
+    private static let maximumCachedContents = 32
     /// Caches decoded versions by store key, because each message that uses a template looks up its version.
     private static let decodedVersions = Mutex<[String: TemplateVersion]>([:])
-    private static let maximumDecoded = 4096
+    private static let maximumCachedVersions = 4096
 
     let store: Store
 
@@ -46,7 +46,7 @@ package struct TemplateStore: Sendable {
     /// The number of template versions of all owners, and the size of the store's file in bytes. It reads no entries.
     func totalUsage(at now: WallTime) async throws(ServiceError) -> (count: Int, bytes: Int) {
         try await store.query { file throws(DatabaseError) in
-            (try file.counts(at: now)[TemplateStore.versions] ?? 0, Int(clamping: try file.size()))
+            (try file.counts(at: now)[TemplateStore.versionsCollection] ?? 0, Int(clamping: try file.size()))
         }
     }
 
@@ -56,7 +56,7 @@ package struct TemplateStore: Sendable {
         // The owner's store keys begin with "OWNER\t", so they all sort before "OWNER\n".
         let end = String(prefix.unicodeScalars.dropLast()) + "\n"
         return try await store.query { file throws(DatabaseError) in
-            try file.usage(in: TemplateStore.contents, after: prefix, before: end)
+            try file.usage(in: TemplateStore.contentsCollection, after: prefix, before: end)
         }
     }
 
@@ -65,7 +65,7 @@ package struct TemplateStore: Sendable {
         guard TemplateStore.isName(name) else { return [] }
         let named = try await entries(prefix: TemplateStore.prefix(owner, name), limit: limit)
         guard named.isEmpty,
-            let target = try await store.bytes(TemplateStore.prefix(owner, name), in: TemplateStore.ids)
+            let target = try await store.bytes(TemplateStore.prefix(owner, name), in: TemplateStore.aliasesCollection)
         else {
             return named
         }
@@ -96,14 +96,17 @@ package struct TemplateStore: Sendable {
         if let known = TemplateStore.cache.withLock({ $0[entry.key] }) { return known }
         let content = try await content(of: entry)
         TemplateStore.cache.withLock { cache in
-            if cache.count >= TemplateStore.maximumCached, let key = cache.keys.randomElement() { cache[key] = nil }
+            if cache.count >= TemplateStore.maximumCachedContents, let key = cache.keys.randomElement() {
+                cache[key] = nil
+            }
             cache[entry.key] = content
         }
         return content
     }
 
     func content(of entry: Entry) async throws(ServiceError) -> TemplateContent {
-        guard let content: TemplateContent = try await store.value(entry.key, in: TemplateStore.contents) else {
+        guard let content: TemplateContent = try await store.value(entry.key, in: TemplateStore.contentsCollection)
+        else {
             throw ServiceError(
                 "the template \(entry.version.name) has not reached this node yet; try again", .unavailable)
         }
@@ -114,12 +117,12 @@ package struct TemplateStore: Sendable {
     func nextVersion(of name: String, owner: String?) async throws(ServiceError) -> Int {
         let prefix = TemplateStore.prefix(owner, name)
         let first = try await store.query { file throws(DatabaseError) in
-            try file.keys(in: TemplateStore.versions, after: prefix, limit: 1)
+            try file.keys(in: TemplateStore.versionsCollection, after: prefix, limit: 1)
         }
         let position = first.first?.removing(prefix: prefix)?.split(atFirst: " ").flatMap {
             UInt32($0.before).map(Int.init)
         }
-        return position.map { TemplateStore.lastVersion - $0 + 1 } ?? 1
+        return position.map { TemplateStore.maximumVersionNumber - $0 + 1 } ?? 1
     }
 
     func add(_ version: TemplateVersion, _ content: TemplateContent, deleting old: [Entry]) async throws(ServiceError)
@@ -127,20 +130,20 @@ package struct TemplateStore: Sendable {
     {
         // Two nodes may give the same number to different versions, so a random suffix keeps their keys distinct.
         let key =
-            TemplateStore.prefix(version.key, version.name) + "\(TemplateStore.lastVersion - version.version) "
+            TemplateStore.prefix(version.key, version.name) + "\(TemplateStore.maximumVersionNumber - version.version) "
             + String(UInt32.random(in: 0 ... .max), radix: 16)
         let ids = version.ids.map {
             StoreEntry(
-                collection: TemplateStore.ids, key: TemplateStore.prefix(version.key, $0),
+                collection: TemplateStore.aliasesCollection, key: TemplateStore.prefix(version.key, $0),
                 value: Array(version.name.utf8))
         }
         // Write the content first, so that it is replicated before the version entry that refers to it.
         let entries = try [
-            StoreEntry(key, in: TemplateStore.contents, json: content),
-            StoreEntry(key, in: TemplateStore.versions, json: version),
+            StoreEntry(key, in: TemplateStore.contentsCollection, json: content),
+            StoreEntry(key, in: TemplateStore.versionsCollection, json: version),
         ]
-        guard entries[0].value.count <= StoreEntry.maximumValue else {
-            throw ServiceError("the template takes more than \(StoreEntry.maximumValue) bytes as JSON; shorten it")
+        guard entries[0].value.count <= StoreEntry.maximumValueSize else {
+            throw ServiceError("the template takes more than \(StoreEntry.maximumValueSize) bytes as JSON; shorten it")
         }
         return try await store.save(entries + ids + TemplateStore.removals(old))
     }
@@ -154,11 +157,13 @@ package struct TemplateStore: Sendable {
     }
 
     private static func removals(_ entries: [Entry]) -> [StoreEntry] {
-        entries.flatMap { entry in [versions, contents].map { StoreEntry(removing: entry.key, in: $0) } }
+        entries.flatMap { entry in
+            [versionsCollection, contentsCollection].map { StoreEntry(removing: entry.key, in: $0) }
+        }
     }
 
     private func entries(prefix: String, limit: Int = .max) async throws(ServiceError) -> [Entry] {
-        try await store.entries(in: TemplateStore.versions, prefix: prefix, limit: limit).map {
+        try await store.entries(in: TemplateStore.versionsCollection, prefix: prefix, limit: limit).map {
             entry throws(ServiceError) in
             if let known = TemplateStore.decodedVersions.withLock({ $0[entry.key] }) {
                 return Entry(key: entry.key, version: known)
@@ -169,7 +174,7 @@ package struct TemplateStore: Sendable {
                 throw ServiceError("the stored size of the template \(version.name) is out of range", .failed)
             }
             TemplateStore.decodedVersions.withLock { cache in
-                if cache.count >= TemplateStore.maximumDecoded { cache.removeAll() }
+                if cache.count >= TemplateStore.maximumCachedVersions { cache.removeAll() }
                 cache[entry.key] = version
             }
             return Entry(key: entry.key, version: version)

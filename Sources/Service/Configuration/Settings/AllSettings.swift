@@ -11,6 +11,7 @@ extension Setting {
     /// `Configuration.parse` reads this key before all others.
     static let variables = Setting(
         key: "variables",
-        meaning: "at the top level: lets any string value refer to the environment; otherwise `${` is ordinary text",
+        documentation:
+            "at the top level: lets any string value refer to the environment; otherwise `${` is ordinary text",
         example: .commented("true"), defaultValue: "false")
 }

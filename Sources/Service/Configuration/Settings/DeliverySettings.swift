@@ -38,8 +38,9 @@ extension Setting {
                 "replyRules", \.delivery.replyRulesFile, .optional(.path("file", expecting: "a file's path")),
                 "[your own rules for replies](replies.md#rules-of-your-own); see `baton classify --help`",
                 example: .commented(#""replies.tsv""#)
-            ).including(\.delivery.replyRules).compared { canonical($0.delivery.replyRules as Any) }.reported(
-                as: "delivery.replyRulesFile"),
+            ).alsoReportingChanges(\.delivery.replyRules).checksummed { canonical($0.delivery.replyRules as Any) }
+                .reported(
+                    as: "delivery.replyRulesFile"),
             Setting(
                 "checkInterval", \.delivery.checkInterval, .durationOrOff(from: .seconds(5), to: .days(1), like: "5m"),
                 "how often a node [tests](health.md#what-baton-tests-by-itself) idle upstreams and sender domains"),
@@ -59,7 +60,7 @@ extension Setting {
             Setting(
                 "upstreams", \.delivery.bounces.upstreams, values: "names of upstreams",
                 "the upstreams that carry them", default: "by `routes`", example: .active(#"["own"]"#),
-                read: { $0.delivery.bounces.upstreams = $0.names($1.section, $1.key) }),
+                read: { $0.delivery.bounces.upstreams = $0.upstreamNames($1.section, $1.key) }),
             Setting(
                 "rate", \.delivery.bounces.rate, .rateOrOff,
                 "limits bounces per address, which protects victims of forged senders"),

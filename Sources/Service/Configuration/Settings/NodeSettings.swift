@@ -65,12 +65,12 @@ extension Setting {
                 "all nodes, including this one; one name may resolve to all",
                 example: .commented(#"["10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"]"#),
                 read: { $0.readPeers($1.section) }
-            ).notCompared(),
+            ).excludedFromChecksum(),
             Setting(
                 "secretFiles", \.cluster.secretFiles, values: "1 to 8 files of at least 16 bytes",
                 "shared secrets; the node uses the first and accepts any", default: "required with `listen`",
                 example: .commented(#"["cluster.secret"]"#), read: { $0.readSecretFiles($1.section, $1.directory) }
-            ).notCompared(),
+            ).excludedFromChecksum(),
             Setting(
                 "replicas", \.cluster.replicas, values: "1 to 7, at most the number of nodes", "copies of each message",
                 default: "3, or fewer with fewer nodes", example: .commented("3"), scope: .partOf("cluster"),

@@ -17,7 +17,7 @@ extension Setting {
                 .text("address", expecting: #"a mail address such as "ops@example.net""#, where: isFullAddress),
                 "receives mail for `postmaster` without a domain", default: "`postmaster@HOSTNAME`",
                 example: .active(#""ops@example.net""#)
-            ).compared { $0.smtp.postmaster == $0.smtp.defaultPostmaster ? "" : $0.smtp.postmaster },
+            ).checksummed { $0.smtp.postmaster == $0.smtp.defaultPostmaster ? "" : $0.smtp.postmaster },
             listeners,
             Setting(
                 "usersFile", \.smtp.usersFile, .file("[file](#users)"),
@@ -25,7 +25,9 @@ extension Setting {
                 accounts for SMTP AUTH from `baton user hash`, besides those of [`baton user \
                 add`](commands.md#baton-user-add)
                 """, example: .commented(#""users.json5""#), scope: .partOf("smtp.usersFile")
-            ).including(\.smtp.users).compared { $0.comparedUsers }.checked { $0.checkUsersFile($1) },
+            ).alsoReportingChanges(\.smtp.users).checksummed { $0.usersChecksumInput }.checked {
+                $0.checkUsersFile($1)
+            },
             Setting(
                 "relayFrom", \.smtp.relayFrom, .networks(),
                 """
@@ -84,7 +86,7 @@ extension Setting {
                     $0.contains("@") ? nil : Glob($0)
                 }, "the only sender domains that are accepted", default: "all",
                 example: .commented(#"["example.com", "*.example.com"]"#)
-            ).checked { $1.warnOfExceptions(in: "senderDomains") },
+            ).checked { $1.warnOfNegatedPatterns(in: "senderDomains") },
             Setting("earlyTalkers", \.smtp.earlyTalkers, .choice(), "for clients that do not wait for replies"),
             Setting(
                 "tarpit", \.smtp.tarpit, .duration(from: .zero, to: .minutes(1)),
@@ -115,7 +117,7 @@ extension Setting {
                 values: "up to 1,000 of `{ certificateFile, privateKeyFile }`", "further certificates, selected by SNI",
                 example: .commented(#"[{ certificateFile: "mx.pem", privateKeyFile: "mx.key" }]"#),
                 read: { $0.readCertificates($1.section, $1.directory) }
-            ).notCompared(),
+            ).excludedFromChecksum(),
             Setting(
                 "relayFromCertificates", \.smtp.relayFromCertificates, values: "names, `*`, SHA-256 fingerprints",
                 """
@@ -140,7 +142,7 @@ extension Setting {
     private static let listeners = Setting(
         "listeners", \.smtp.listeners, values: "1 to 32", "[where clients connect](#smtplisteners)",
         example: .active(listenersExample), read: { $0.readListeners($1.section, $1.directory) }
-    ).required(#"listeners: [{ address: "0.0.0.0:25" }]"#).compared {
+    ).required(#"listeners: [{ address: "0.0.0.0:25" }]"#).checksummed {
         canonical(unordered: $0.smtp.listeners, without: "address")
     }
 

@@ -9,7 +9,7 @@ extension Setting {
         keys (RSA and Ed25519, or an old and a new one). Generate keys and their DNS records with: baton \
         dkim keygen
         """, example: .commented(dkimExample), scope: .partOf("dkim"), read: { $0.readDKIM($1.section, $1.directory) }
-    ).including(\.domainKeys).compared { $0.comparedDomainKeys }
+    ).alsoReportingChanges(\.domainKeys).checksummed { $0.domainKeysChecksumInput }
 
     static let rewrite = Setting(
         "rewrite", \.rewrites,
@@ -30,7 +30,7 @@ extension Setting {
                 example: .active(
                     #"{ "ops@example.com": ["ann@example.com", "bob@example.com"], "@old.example": "@example.com" }"#),
                 read: { _, _ in }
-            ).compared { $0.recipients.aliases.listing },
+            ).checksummed { $0.recipients.aliases.canonicalText },
             Setting(
                 "aliasesFile", \.aliasesFile, .file("a JSON5 file of up to 16 MiB"),
                 """

@@ -8,9 +8,10 @@ extension Setting {
         "upstreams", \.upstreams, "Next hops. Baton distributes mail among them by weight and fails over between them.",
         example: .active(upstreamsExample), scope: .partOf("upstreams"),
         read: { $0.readUpstreams($1.section, $1.directory) }
-    ).required(#"upstreams: [{ name: "own", address: ["10.0.1.5:25"] }]"#).compared { $0.comparedUpstreams }.checked {
-        $0.fitMessageSize($1)
-    }
+    ).required(#"upstreams: [{ name: "own", address: ["10.0.1.5:25"] }]"#).checksummed { $0.upstreamsChecksumInput }
+        .checked {
+            $0.capMessageSizeToUpstreams($1)
+        }
 
     static let routes = Setting(
         "routes", \.routes,
@@ -63,7 +64,7 @@ extension Setting {
                 DNSSEC and DANE
                 """, default: "`\(DNSSettings.rootAnchorFile)`", example: .active("\"\(DNSSettings.rootAnchorFile)\""),
                 read: { $0.readTrustAnchor($1.section, $1.directory) }
-            ).including(\.dns.isValidationDemanded).compared { $0.comparedDNSSEC },
+            ).alsoReportingChanges(\.dns.isValidationDemanded).checksummed { $0.dnssecChecksumInput },
         ]
     ).checked { $0.useDefaultTrustAnchor($1) }
 

@@ -10,14 +10,14 @@ extension EventLog {
     /// A batch is listed only once it is this old, so that it has reached every node before any reader's cursor passes it.
     private static let visibilityDelay = Duration.seconds(2)
     /// The longest expected delay between an event and its storage. It can be exceeded while the event's journal has no owner.
-    static let longestDelay = Duration.hours(1)
+    static let maximumStorageDelay = Duration.hours(1)
 
     package func pageByTime(_ query: FeedQuery, of user: String) async throws(DatabaseError) -> FeedPage {
         let keys = BatchKey(user: user)
         let newest = Clock.wall() + (Duration.zero - EventLog.visibilityDelay)
         var range = (
             after: query.since.map(keys.key) ?? keys.prefix,
-            before: keys.key(at: query.until.map { min($0 + EventLog.longestDelay, newest) } ?? newest)
+            before: keys.key(at: query.until.map { min($0 + EventLog.maximumStorageDelay, newest) } ?? newest)
         )
         var page = FeedPage(events: [], next: query.cursor)
         if let cursor = query.cursor {
@@ -28,7 +28,8 @@ extension EventLog {
         while page.events.count < query.limit {
             let entries = try await store.read { [range] file throws(DatabaseError) in
                 try file.entries(
-                    in: EventLog.batches, after: range.after, before: range.before, descending: query.isDescending,
+                    in: EventLog.batchCollection, after: range.after, before: range.before,
+                    descending: query.isDescending,
                     limit: 16)
             }.get()
             guard let last = entries.last else { break }
@@ -46,7 +47,7 @@ extension EventLog {
     ) async throws(DatabaseError) {
         var count = count
         let rest = Array((query.isDescending ? events.reversed() : events).dropFirst(count))
-        for event in try await prepared(rest) where page.events.count < query.limit {
+        for event in try await enrichedAndRedacted(rest) where page.events.count < query.limit {
             count += 1
             if quarantine.contains(event.message.id.ulid) { continue }
             if event.kind.isPublished, !event.isErased, query.matches(event) { page.events.append(event) }

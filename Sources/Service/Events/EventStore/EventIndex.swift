@@ -37,7 +37,7 @@ package final class EventIndex: @unchecked Sendable {
     package func stop() { thread.stop() }
 
     /// Runs `work` on the index's thread. A damaged file is deleted, and the next call creates a new one.
-    func use<Value: Sendable>(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Value)
+    func withDatabase<Value: Sendable>(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Value)
         async throws(DatabaseError) -> Value
     {
         try await thread.run { [self] () -> Result<Value, DatabaseError> in
@@ -69,18 +69,18 @@ package final class EventIndex: @unchecked Sendable {
     /// Applies the store's new entries to the index. Returns false if the log is empty, in which case there is no file to query.
     @discardableResult
     package func catchUp() async throws(DatabaseError) -> Bool {
-        guard try await store.read({ file throws(DatabaseError) in file.head > 0 }).get() else { return false }
+        guard try await store.read({ file throws(DatabaseError) in file.headPosition > 0 }).get() else { return false }
         while true {
-            let cursor = try await use { database throws(DatabaseError) in try database.cursor() }
+            let cursor = try await withDatabase { database throws(DatabaseError) in try database.cursor() }
             let page = try await store.read { file throws(DatabaseError) in
                 try file.changes(after: cursor, bytes: 512 << 10)
             }.get()
             guard page.end != cursor else { return true }
-            let isApplied = try await use { [quarantine] database throws(DatabaseError) -> Bool in
+            let isApplied = try await withDatabase { [quarantine] database throws(DatabaseError) -> Bool in
                 // Another task may have advanced the cursor in the meantime, or the file may have been deleted.
                 guard try database.cursor() == cursor else { return false }
                 try database.transaction { () throws(DatabaseError) in
-                    for entry in page.entries where entry.collection == EventLog.batches {
+                    for entry in page.entries where entry.collection == EventLog.batchCollection {
                         try EventIndex.apply(entry.events(), in: entry.key, to: database, quarantine)
                     }
                     try database.run(
@@ -97,7 +97,7 @@ package final class EventIndex: @unchecked Sendable {
         _ events: [MailEvent], in batch: String, to database: Database, _ quarantine: QuarantinedItems
     ) throws(DatabaseError) {
         for event in events where event.kind == .accepted && !event.message.flags.contains(.test) {
-            try quarantine.read(event.message.id, stage: "events") { () throws(DatabaseError) in
+            try quarantine.runUnlessQuarantined(event.message.id, stage: "events") { () throws(DatabaseError) in
                 try database.run(
                     "INSERT OR IGNORE INTO messages VALUES (?, ?)", [.blob(event.message.id.ulid.bytes), .text(batch)])
             }
@@ -107,9 +107,9 @@ package final class EventIndex: @unchecked Sendable {
     }
 
     /// The batches whose notes the history lacks, newest first, so that recent notes are not delayed after an index rebuild.
-    func unforwarded(limit: Int) async throws(DatabaseError) -> [String] {
+    func unforwardedBatchKeys(limit: Int) async throws(DatabaseError) -> [String] {
         guard try await catchUp() else { return [] }
-        return try await use { database throws(DatabaseError) -> [String] in
+        return try await withDatabase { database throws(DatabaseError) -> [String] in
             var keys: [String] = []
             try database.run("SELECT batch FROM unforwarded ORDER BY rowid DESC LIMIT \(limit)") {
                 keys.append($0.text(0))
@@ -119,7 +119,7 @@ package final class EventIndex: @unchecked Sendable {
     }
 
     func markForwarded(_ keys: [String]) async throws(DatabaseError) {
-        try await use { database throws(DatabaseError) in
+        try await withDatabase { database throws(DatabaseError) in
             try database.transaction { () throws(DatabaseError) in
                 for key in keys { try database.run("DELETE FROM unforwarded WHERE batch = ?", [.text(key)]) }
             }
@@ -127,9 +127,9 @@ package final class EventIndex: @unchecked Sendable {
     }
 
     /// The keys of the batches that contain the acceptance events of these messages.
-    func batches(of messages: Set<MessageID>) async throws(DatabaseError) -> [MessageID: String] {
+    func acceptanceBatchKeys(of messages: Set<MessageID>) async throws(DatabaseError) -> [MessageID: String] {
         guard try await catchUp() else { return [:] }
-        return try await use { database throws(DatabaseError) -> [MessageID: String] in
+        return try await withDatabase { database throws(DatabaseError) -> [MessageID: String] in
             var keys: [MessageID: String] = [:]
             for id in messages {
                 try database.run("SELECT batch FROM messages WHERE message = ?", [.blob(id.ulid.bytes)]) {
@@ -144,19 +144,19 @@ package final class EventIndex: @unchecked Sendable {
     func discard(before time: WallTime) async throws(DatabaseError) -> Bool {
         guard access(path, F_OK) == 0 else { return false }
         // Allow an hour's margin, because a message's first batch is stored a little after its acceptance.
-        let end = Database.Value.blob((time + .hours(-1)).firstID)
-        return try await use { database throws(DatabaseError) -> Bool in
+        let end = Database.Value.blob((time + .hours(-1)).lowestMessageIDBytes)
+        return try await withDatabase { database throws(DatabaseError) -> Bool in
             try database.run(
                 "DELETE FROM messages WHERE message IN (SELECT message FROM messages WHERE message < ? LIMIT 5000)",
                 [end])
-            return database.changes > 0
+            return database.changedRowCount > 0
         }
     }
 }
 
 extension WallTime {
     /// A lower bound for the ids of all messages accepted at this time.
-    var firstID: [UInt8] { ULID(high: UInt64(clamping: milliseconds) << 16, low: 0).bytes }
+    var lowestMessageIDBytes: [UInt8] { ULID(high: UInt64(clamping: milliseconds) << 16, low: 0).bytes }
 }
 
 extension Database {

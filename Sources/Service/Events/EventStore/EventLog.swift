@@ -10,12 +10,12 @@ internal import Synchronization
 
 /// The recent events of the whole cluster and each webhook's backlog, kept in a dedicated store (`events.md`).
 package final class EventLog: Sendable {
-    static let batches = "batches"
-    static let cursors = "cursors"
+    static let batchCollection = "batches"
+    static let cursorCollection = "cursors"
     /// The store has an index on expiry but not on time. So each entry's expiry is set to its time plus this offset (100 years).
     static let expiryOffset = Duration.days(36_500)
     /// The maximum number of events that are buffered in memory while the store cannot be written.
-    private static let maximumBuffered = 10_000
+    private static let maximumBufferedEvents = 10_000
 
     /// Event counts since the process started.
     package struct Counts: Sendable {
@@ -38,7 +38,7 @@ package final class EventLog: Sendable {
     let erasures: Erasures
     let quarantine: QuarantinedItems
     private let state = Mutex(State())
-    private let writes = Batcher<MailEvent, Result<Bool, DatabaseError>>()
+    private let writeBatcher = Batcher<MailEvent, Result<Bool, DatabaseError>>()
 
     package init(_ store: Store, directory: String, erasures: Erasures, quarantine: QuarantinedItems) {
         (self.store, self.erasures, self.quarantine) = (store, erasures, quarantine)
@@ -66,7 +66,8 @@ package final class EventLog: Sendable {
             let key = BatchKey(user: user).key(at: now) + unique + String(100_000 + entries.count)
             entries.append(
                 StoreEntry(
-                    collection: EventLog.batches, key: key, value: batch.bytes, expiry: now + EventLog.expiryOffset))
+                    collection: EventLog.batchCollection, key: key, value: batch.bytes,
+                    expiry: now + EventLog.expiryOffset))
             for webhook in webhooks where webhook.covers(user: user) {
                 let wanted = batch.events.indices.filter {
                     batch.events[$0].time.milliseconds >= webhook.created && webhook.wants(batch.events[$0])
@@ -87,7 +88,7 @@ package final class EventLog: Sendable {
         if let cursor {
             entries.append(
                 StoreEntry(
-                    collection: EventLog.cursors, key: cursor.journal.description,
+                    collection: EventLog.cursorCollection, key: cursor.journal.description,
                     value: Array(String(cursor.end).utf8),
                     expiry: now + .days(400)))
         }
@@ -97,13 +98,13 @@ package final class EventLog: Sendable {
     /// Stores events that do not come from a journal. Concurrent calls share a transaction.
     package func commit(_ events: [MailEvent]) async throws(DatabaseError) {
         // A missing majority is not a failure: the events are on this node's disk, and replicate later.
-        _ = try await writes.run(events) { [self] in await append($0, within: .seconds(2)) }.get()
+        _ = try await writeBatcher.run(events) { [self] in await append($0, within: .seconds(2)) }.get()
     }
 
     /// The position up to which a journal's events have been stored, by any of its owners.
     package func cursor(of journal: JournalID) async -> Result<UInt64, DatabaseError> {
         await store.read { file throws(DatabaseError) in
-            let entry = try file.entry(journal.description, in: EventLog.cursors)
+            let entry = try file.entry(journal.description, in: EventLog.cursorCollection)
             return entry.flatMap { UInt64(String(decoding: $0.value, as: UTF8.self)) } ?? 0
         }
     }
@@ -111,7 +112,7 @@ package final class EventLog: Sendable {
     /// Stores an event that does not come from a journal, without waiting. Concurrent events share a transaction.
     package func record(_ event: MailEvent) {
         let isBuffered = state.withLock { state in
-            guard state.buffer.count < EventLog.maximumBuffered else { return false }
+            guard state.buffer.count < EventLog.maximumBufferedEvents else { return false }
             state.buffer.append(event)
             return true
         }
@@ -162,16 +163,18 @@ package final class EventLog: Sendable {
 
     /// Returns the events of a batch, or nil if this node does not have it.
     func events(in key: String) async throws(DatabaseError) -> [MailEvent]? {
-        let entry = try await store.read { file throws(DatabaseError) in try file.entry(key, in: EventLog.batches) }
-            .get()
+        let entry = try await store.read { file throws(DatabaseError) in
+            try file.entry(key, in: EventLog.batchCollection)
+        }
+        .get()
         return try entry?.events()
     }
 
     /// Fills in missing message details from the acceptance events, and applies erasures that the files do not reflect yet.
-    func prepared(_ events: [MailEvent]) async throws(DatabaseError) -> [MailEvent] {
+    func enrichedAndRedacted(_ events: [MailEvent]) async throws(DatabaseError) -> [MailEvent] {
         var missing = Set(events.lazy.filter { $0.message.flags.contains(.partial) }.map(\.message.id))
         var found: [MessageID: MessageFacts] = [:]
-        for key in missing.isEmpty ? [] : Set(try await index.batches(of: missing).values) {
+        for key in missing.isEmpty ? [] : Set(try await index.acceptanceBatchKeys(of: missing).values) {
             for event in try await self.events(in: key) ?? [] where event.kind == .accepted {
                 if missing.remove(event.message.id) != nil { found[event.message.id] = event.message }
             }
@@ -187,12 +190,13 @@ package final class EventLog: Sendable {
     func forEachBatch(
         since: WallTime, until: WallTime, _ visit: ([StoreEntry]) async throws(DatabaseError) -> Void
     ) async throws(DatabaseError) {
-        try await store.forEach(in: EventLog.batches, since: since, until: until, pageSize: 16, visit)
+        try await store.forEach(in: EventLog.batchCollection, since: since, until: until, pageSize: 16, visit)
     }
 
     /// The time at which the oldest batch was stored.
     package func oldestBatchTime() async throws(DatabaseError) -> WallTime? {
-        try await store.read { file throws(DatabaseError) in try file.earliest(in: EventLog.batches) }.get()
+        try await store.read { file throws(DatabaseError) in try file.earliestEntryTime(in: EventLog.batchCollection) }
+            .get()
     }
 }
 
@@ -219,7 +223,7 @@ extension StoreEntry {
 
 extension StoreFile {
     /// The sort time of the collection's first entry (see `EventLog.expiryOffset`).
-    func earliest(in collection: String) throws(DatabaseError) -> WallTime? {
+    func earliestEntryTime(in collection: String) throws(DatabaseError) -> WallTime? {
         let start = ExpiryCursor(after: WallTime(milliseconds: 0))
         return try scanExpiring(collection, after: start, containing: nil, limit: 1).entries.first?.expiry
             .map { $0 + (Duration.zero - EventLog.expiryOffset) }

@@ -9,15 +9,15 @@ extension EventLog {
     private static let notesPerStep = 4000
 
     /// Passes a batch of new notes to `store`; if that fails, the next call repeats them. Returns whether more are pending.
-    package func forwardNotes(to store: ([MailNote.Addressed]) async throws(DatabaseError) -> Void)
+    package func forwardNotes(to store: ([MailNote.WithSubject]) async throws(DatabaseError) -> Void)
         async throws(DatabaseError) -> Bool
     {
-        let keys = try await index.unforwarded(limit: EventLog.batchesPerStep)
-        var (notes, read) = ([MailNote.Addressed](), 0)
+        let keys = try await index.unforwardedBatchKeys(limit: EventLog.batchesPerStep)
+        var (notes, read) = ([MailNote.WithSubject](), 0)
         for key in keys where notes.count < EventLog.notesPerStep {
             var tagged: Set<MessageID> = []
             for event in try await events(in: key) ?? [] where event.hasNotes {
-                quarantine.read(event.message.id, stage: "events") {
+                quarantine.runUnlessQuarantined(event.message.id, stage: "events") {
                     let event = event.redacted(erasures)
                     notes += event.notes
                     if event.kind == .accepted, tagged.insert(event.message.id).inserted { notes += event.tagNotes }
@@ -40,10 +40,10 @@ extension MailEvent {
             : message.flags.contains(.partial)
     }
 
-    package var notes: [MailNote.Addressed] {
+    package var notes: [MailNote.WithSubject] {
         guard hasNotes else { return [] }
         let subject = MailNote.Subject(message.id, recipient)
-        guard kind != .accepted else { return [(subject, tracked)] }
+        guard kind != .accepted else { return [(subject, trackingFeaturesNote)] }
         guard let kind = MailNote.Kind(rawValue: report?.kind ?? kind.rawValue) else { return [] }
         var note = MailNote(kind, at: report?.time ?? time, heard: time)
         note.upstream = upstream
@@ -55,14 +55,14 @@ extension MailEvent {
                 note.isSuperseded = report.isSuperseded
             }
         } else {
-            note.text = kind == .clicked ? MailEvent.recordedLink(detail) : detail
-            (note.serial, note.source) = (Int64(bitPattern: serial), machine)
+            note.text = kind == .clicked ? MailEvent.sanitizedLink(detail) : detail
+            (note.serial, note.source) = (Int64(bitPattern: serial), botKind)
         }
         return [(subject, note)]
     }
 
     /// The URL without user info and fragment. Only `/` or `?` can follow its host, so the origin can be shown without any secrets.
-    private static func recordedLink(_ url: String) -> String {
+    private static func sanitizedLink(_ url: String) -> String {
         guard let (scheme, rest) = url.split(atFirst: ":") else { return url }
         // Browsers read a backslash like a slash (URL Standard §4.4).
         let link = rest.utf8.drop { $0 == 0x2f || $0 == 0x5c }.prefix { $0 != UInt8(ascii: "#") }
@@ -75,7 +75,7 @@ extension MailEvent {
             + (path.removing(prefix: "\\").map { "/" + $0 } ?? path)
     }
 
-    private var tracked: MailNote {
+    private var trackingFeaturesNote: MailNote {
         var note = MailNote(.tracked, at: time)
         note.text = [
             (message.flags.contains(.tracksOpens), "opens"), (message.flags.contains(.tracksClicks), "clicks"),
@@ -84,7 +84,7 @@ extension MailEvent {
         return note
     }
 
-    fileprivate var tagNotes: [MailNote.Addressed] {
+    fileprivate var tagNotes: [MailNote.WithSubject] {
         message.tags.map { tag in
             var note = MailNote(.tag, at: time)
             (note.text, note.serial) = (tag, Int64(MailEvent.serial(of: tag) >> 17))

@@ -13,28 +13,31 @@ extension EventLog {
     /// Deletes some expired or excess entries on this node only. Returns whether there is more to delete.
     package func trim(retention: Duration, maximumSize: UInt64) async throws(DatabaseError) -> Bool {
         let now = Clock.wall()
-        let agreed = Clock.agreedWall(grace: min(retention, WallTime.gracePeriod)) ?? .epoch
-        let (oldest, backlogs) = (agreed + (Duration.zero - retention), Set(webhooks.map(\.backlog)))
+        let agreed = Clock.agreedWall(grace: min(retention, WallTime.expiryGracePeriod)) ?? .epoch
+        let (oldest, backlogs) = (agreed + (Duration.zero - retention), Set(webhooks.map(\.backlogCollection)))
         let orphans = store.status.counts.keys.filter { $0.hasPrefix(Webhook.backlogPrefix) && !backlogs.contains($0) }
         let (count, beginning) = try await store.read { file throws(DatabaseError) -> (Int, WallTime) in
-            guard file.head > 0 else { return (0, oldest) }
+            guard file.headPosition > 0 else { return (0, oldest) }
             var count = try file.discard(
-                in: EventLog.batches, expiringBefore: oldest + EventLog.expiryOffset, limit: EventLog.entriesPerStep)
-            count += try file.discard(in: EventLog.cursors, expiringBefore: agreed, limit: EventLog.entriesPerStep)
+                in: EventLog.batchCollection, expiringBefore: oldest + EventLog.expiryOffset,
+                limit: EventLog.entriesPerStep)
+            count += try file.discard(
+                in: EventLog.cursorCollection, expiringBefore: agreed, limit: EventLog.entriesPerStep)
             // Delete only stale entries of unknown webhooks, because this node may not have learnt of a new webhook yet.
             let stale = agreed + (EventLog.expiryOffset - PendingEvents.lifetime)
             for backlog in orphans {
                 count += try file.discard(in: backlog, expiringBefore: stale, limit: EventLog.entriesPerStep)
             }
             count += try file.discardMarkers(
-                before: try file.earliest(in: EventLog.batches) ?? agreed, limit: EventLog.entriesPerStep)
+                before: try file.earliestEntryTime(in: EventLog.batchCollection) ?? agreed,
+                limit: EventLog.entriesPerStep)
             if count == 0, try file.size() > maximumSize {
                 // Delete one batch (up to 256 KiB) per MiB of the size limit, so that one step cannot empty a small log.
                 let limit = Int(min(max(maximumSize >> 20, 1), 16))
                 count = try file.discard(
-                    in: EventLog.batches, expiringBefore: now + EventLog.expiryOffset, limit: limit)
+                    in: EventLog.batchCollection, expiringBefore: now + EventLog.expiryOffset, limit: limit)
             }
-            return (count, try file.earliest(in: EventLog.batches) ?? now)
+            return (count, try file.earliestEntryTime(in: EventLog.batchCollection) ?? now)
         }.get()
         guard count == 0 else { return true }
         return try await index.discard(before: beginning)
@@ -55,13 +58,13 @@ extension EventLog {
             }
             if !rewritten.isEmpty { try await store.merge(rewritten) }
         }
-        try await store.truncateLog()
+        try await store.truncateWriteAheadLog()
     }
 }
 
 extension MailEvent {
     /// Whether the recipient was erased. Webhooks and feeds omit such events.
-    var isErased: Bool { Erasures.isMarked(recipient.utf8) }
+    var isErased: Bool { Erasures.hasErasureMarker(recipient.utf8) }
 
     func redacted(_ erasures: Erasures) -> MailEvent {
         let time = message.id.ulid.time
@@ -72,7 +75,7 @@ extension MailEvent {
         }
         var event = self
         (event.message.sender, event.message.user) = (address(message.sender), address(message.user))
-        event.recipient = Erasures.isMarked(event.message.sender.utf8) ? Erasures.marker : address(recipient)
+        event.recipient = Erasures.hasErasureMarker(event.message.sender.utf8) ? Erasures.marker : address(recipient)
         (event.reply, event.detail, event.message.messageID) = (text(reply), text(detail), text(message.messageID))
         event.message.tags.removeAll { text($0).isEmpty }
         event.message.metadata.removeAll { text($0.value) != $0.value }

@@ -40,11 +40,11 @@ package struct LogFeed: Sendable {
         while !isAtEnd, page.events.count < query.limit {
             var next: FeedSlice?
             while next == nil, let position = positions.first {
-                next = position.isOn(node) ? try await slice(after: position) : await ask(position)
+                next = position.isOnNode(node) ? try await slice(after: position) : await ask(position)
                 if next == nil { positions.removeFirst() }
             }
             if next == nil {
-                if let cursor = query.cursor { first = max(first, resumption(of: cursor)) }
+                if let cursor = query.cursor { first = max(first, resumeKey(of: cursor)) }
                 next = try await slice(after: nil, from: first)
             }
             guard let slice = next else { break }
@@ -61,10 +61,10 @@ package struct LogFeed: Sendable {
     }
 
     /// The first key to read if the cursor has no usable position. If all of the cursor's logs are gone, goes back an hour.
-    private func resumption(of cursor: FeedCursor) -> String {
+    private func resumeKey(of cursor: FeedCursor) -> String {
         let key = keys.prefix + cursor.batch
         return cursor.positions.isEmpty
-            ? key : keys.key(at: BatchKey.time(of: key) + (Duration.zero - EventLog.longestDelay))
+            ? key : keys.key(at: BatchKey.time(of: key) + (Duration.zero - EventLog.maximumStorageDelay))
     }
 
     /// Adds the batches' events to the page. Returns the position of the first batch that does not fit completely, if any.
@@ -74,7 +74,7 @@ package struct LogFeed: Sendable {
         for batch in batches {
             guard page.events.count < query.limit else { return batch.position }
             let name = batch.key.removing(prefix: keys.prefix) ?? ""
-            let events = try StoreEntry(collection: EventLog.batches, key: batch.key, value: Array(batch.value))
+            let events = try StoreEntry(collection: EventLog.batchCollection, key: batch.key, value: Array(batch.value))
                 .events()
             try await log.add(
                 events, of: name, skipping: name == query.cursor?.batch ? query.cursor?.count ?? 0 : 0, query, to: &page
@@ -88,13 +88,14 @@ package struct LogFeed: Sendable {
     package func slice(after position: FeedPosition?, from first: String? = nil) async throws(DatabaseError)
         -> FeedSlice?
     {
-        let current = log.store.status.caughtUp
+        let current = log.store.status.caughtUpPeers
         return try await log.store.read { [node, keys] file throws(DatabaseError) -> FeedSlice? in
             let known = position.map { file.position(of: .init(session: $0.session, position: $0.position)) }
             guard let after = known ?? 0 else { return nil }
             // Digits follow the user's prefix in every key, so "~" is an upper bound.
             let range = (first ?? keys.prefix)..<keys.prefix + "~"
-            let (entries, end) = try file.entries(in: EventLog.batches, keys: range, afterPosition: after, limit: 16)
+            let (entries, end) = try file.entries(
+                in: EventLog.batchCollection, keys: range, afterPosition: after, limit: 16)
             let others = file.peerCursors.sorted {
                 (current.contains($0.key) ? 0 : 1, $0.key) < (current.contains($1.key) ? 0 : 1, $1.key)
             }
@@ -102,8 +103,8 @@ package struct LogFeed: Sendable {
             .map { FeedPosition(node: $0.key, session: $0.value.session, position: $0.value.position) }
             return FeedSlice(
                 batches: entries.map { .init(position: $0.position, key: $0.entry.key, value: Data($0.entry.value)) },
-                end: FeedPosition(node: node, session: file.end.session, position: end),
-                others: end == file.head ? others : nil)
+                end: FeedPosition(node: node, session: file.endCursor.session, position: end),
+                others: end == file.headPosition ? others : nil)
         }.get()
     }
 }

@@ -17,14 +17,14 @@ package final class RecentRequests: Sendable {
         var error: String?
     }
 
-    package static let limit = 20
+    package static let maximumPerWebhook = 20
 
     private let requests = Mutex<[String: [Request]]>([:])
 
     package func all(ofWebhook id: String) -> [Request] { requests.withLock { $0[id] ?? [] } }
 
     func add(_ request: Request, toWebhook id: String) {
-        requests.withLock { $0[id] = $0[id, default: []].suffix(RecentRequests.limit - 1) + [request] }
+        requests.withLock { $0[id] = $0[id, default: []].suffix(RecentRequests.maximumPerWebhook - 1) + [request] }
     }
 
     func keep(only webhooks: [Webhook]) {

@@ -23,12 +23,14 @@ extension Webhook {
     static let backlogPrefix = "backlog/"
 
     /// The name of the store collection with one entry per batch that has events for this webhook, ordered by due time.
-    package var backlog: String { Webhook.backlogPrefix + id }
+    package var backlogCollection: String { Webhook.backlogPrefix + id }
 
     func backlogEntry(_ key: String, _ pending: PendingEvents?) -> StoreEntry {
-        guard let pending, pending.count > 0 else { return StoreEntry(collection: backlog, key: key, value: []) }
+        guard let pending, pending.count > 0 else {
+            return StoreEntry(collection: backlogCollection, key: key, value: [])
+        }
         return StoreEntry(
-            collection: backlog, key: key, value: pending.bytes, expiry: pending.due + EventLog.expiryOffset)
+            collection: backlogCollection, key: key, value: pending.bytes, expiry: pending.due + EventLog.expiryOffset)
     }
 
     func stateEntry(_ state: WebhookState) throws(DatabaseError) -> StoreEntry {
@@ -42,7 +44,7 @@ extension Webhook {
 }
 
 extension StoreEntry {
-    func pending() throws(DatabaseError) -> PendingEvents {
+    func pendingEvents() throws(DatabaseError) -> PendingEvents {
         do { return try PendingEvents(value) } catch { throw .invalid("\(collection) \(key): \(error.reason)") }
     }
 }
@@ -51,7 +53,10 @@ extension EventLog {
     /// Returns the webhook's state, and the due time of its earliest pending events.
     package func state(of webhook: Webhook) async throws(DatabaseError) -> (state: WebhookState, due: WallTime?) {
         let (entry, due) = try await store.read { file throws(DatabaseError) in
-            (try file.entry(webhook.id, in: WebhookState.collection), try file.earliest(in: webhook.backlog))
+            (
+                try file.entry(webhook.id, in: WebhookState.collection),
+                try file.earliestEntryTime(in: webhook.backlogCollection)
+            )
         }.get()
         guard let entry else { return (WebhookState(), due) }
         do {
@@ -64,9 +69,9 @@ extension EventLog {
     /// The number of events that have yet to be delivered to the webhook.
     package func countBacklog(of webhook: Webhook) async throws(DatabaseError) -> Int {
         var count = 0
-        try await store.forEach(in: webhook.backlog, until: Clock.wall() + .days(365), pageSize: 2000) {
+        try await store.forEach(in: webhook.backlogCollection, until: Clock.wall() + .days(365), pageSize: 2000) {
             entries throws(DatabaseError) in
-            for entry in entries { count += try entry.pending().count }
+            for entry in entries { count += try entry.pendingEvents().count }
         }
         return count
     }

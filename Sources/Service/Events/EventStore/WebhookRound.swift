@@ -16,10 +16,10 @@ package struct WebhookClient: Sendable {
 
     private let webhook: Webhook
     private let pool: HTTPPool
-    private let recent: RecentRequests?
+    private let recentRequests: RecentRequests?
 
     package init(_ webhook: Webhook, recordingIn recent: RecentRequests? = nil) {
-        self.recent = recent
+        self.recentRequests = recent
         self.webhook = webhook
         pool = HTTPPool(timeout: .seconds(15)) { webhook.allowsPrivate || $0.isPublic }
     }
@@ -30,7 +30,7 @@ package struct WebhookClient: Sendable {
         let (now, began) = (Clock.wall(), Clock.instant())
         let outcome = await post(WebhookRequest(events, for: webhook, at: now))
         let request = RecentRequests.Request(events, outcome, at: now, took: Clock.instant() - began, isTest: isTest)
-        recent?.add(request, toWebhook: webhook.id)
+        recentRequests?.add(request, toWebhook: webhook.id)
         return outcome
     }
 
@@ -65,31 +65,31 @@ struct WebhookRound: Sendable {
     static let maximumEvents = 4000
     private static let concurrency = 8
     /// The maximum size of a request body in bytes, modelled on SendGrid.
-    private static let maximumBody = 700_000
+    private static let maximumBodyBytes = 700_000
     /// A round starts no new requests after this long, which limits how many events another node resends after a crash.
-    private static let duration = Duration.seconds(2)
+    private static let maximumDuration = Duration.seconds(2)
 
     private let webhook: Webhook
-    let previous: WebhookState
+    let previousState: WebhookState
     private var batches: [(key: String, pending: PendingEvents?, done: Set<Int>, refused: Set<Int>)] = []
     private var requests: [[Item]] = []
     /// For each limit on events per request, the request that is being filled: its index in `requests` and its size.
-    private var open: [Int: (index: Int, bytes: Int)] = [:]
+    private var openRequestsByEventLimit: [Int: (index: Int, bytes: Int)] = [:]
     /// Whether the round has reached `maximumBatches` or `maximumEvents`. If so, the next round starts without a pause.
     var isFull = false
-    private(set) var delivered = 0
-    private(set) var dropped = 0
+    private(set) var deliveredCount = 0
+    private(set) var droppedCount = 0
     private(set) var error: String?
     private(set) var retryAfter = Duration.zero
     private(set) var isEndpointDown = false
 
-    init(_ webhook: Webhook, _ state: WebhookState) { (self.webhook, previous) = (webhook, state) }
+    init(_ webhook: Webhook, _ state: WebhookState) { (self.webhook, previousState) = (webhook, state) }
 
     var isEmpty: Bool { batches.isEmpty }
 
     mutating func drop(_ key: String, _ pending: PendingEvents) {
         batches.append((key, nil, [], []))
-        dropped += pending.count
+        droppedCount += pending.count
     }
 
     mutating func add(
@@ -104,19 +104,19 @@ struct WebhookRound: Sendable {
             }
             guard !quarantine.contains(events[position].message.id.ulid) else {
                 skipped.insert(position)
-                dropped += 1
+                droppedCount += 1
                 continue
             }
             let size = events[position].estimatedSize
-            var request = open[limit] ?? (requests.count, 0)
+            var request = openRequestsByEventLimit[limit] ?? (requests.count, 0)
             if request.index < requests.count,
-                requests[request.index].count >= limit || request.bytes + size > Self.maximumBody
+                requests[request.index].count >= limit || request.bytes + size > Self.maximumBodyBytes
             {
                 request = (requests.count, 0)
             }
             if request.index == requests.count { requests.append([]) }
             requests[request.index].append(Item(batch: batches.count, position: position, event: events[position]))
-            open[limit] = (request.index, request.bytes + size)
+            openRequestsByEventLimit[limit] = (request.index, request.bytes + size)
         }
         batches.append((key, pending, skipped, []))
     }
@@ -128,7 +128,7 @@ struct WebhookRound: Sendable {
         for (index, outcome) in outcomes {
             switch outcome {
             case .delivered:
-                delivered += requests[index].count
+                deliveredCount += requests[index].count
                 for item in requests[index] { batches[item.batch].done.insert(item.position) }
                 continue
             case .refused(let text): error = text
@@ -144,7 +144,7 @@ struct WebhookRound: Sendable {
     private static func post(
         _ requests: [[MailEvent]], through client: WebhookClient
     ) async -> [(index: Int, outcome: WebhookClient.Outcome)] {
-        let deadline = Clock.instant() + duration
+        let deadline = Clock.instant() + maximumDuration
         return await withTaskGroup(of: (index: Int, outcome: WebhookClient.Outcome).self) { group in
             var outcomes: [(index: Int, outcome: WebhookClient.Outcome)] = []
             for (index, events) in requests.enumerated() {
@@ -161,7 +161,7 @@ struct WebhookRound: Sendable {
     }
 
     /// The updated backlog entries of the batches that changed. `pending` is nil for a dropped batch.
-    func progress(at now: WallTime) -> [(key: String, pending: PendingEvents?)] {
+    func backlogUpdates(at now: WallTime) -> [(key: String, pending: PendingEvents?)] {
         batches.filter { $0.pending == nil || !$0.done.isEmpty || !$0.refused.isEmpty }.map { batch in
             var pending = batch.pending
             pending?.update(done: batch.done, refused: batch.refused, at: now, jitter: .random(in: 0...1))
@@ -170,11 +170,11 @@ struct WebhookRound: Sendable {
     }
 
     func state(at now: WallTime) -> WebhookState {
-        var state = previous
-        state.delivered += delivered
-        state.dropped += dropped
-        if dropped > 0 { state.lastDrop = now.milliseconds }
-        if delivered > 0 {
+        var state = previousState
+        state.delivered += deliveredCount
+        state.dropped += droppedCount
+        if droppedCount > 0 { state.lastDrop = now.milliseconds }
+        if deliveredCount > 0 {
             state.failingSince = nil
         } else if error != nil {
             state.failingSince = state.failingSince ?? now.milliseconds

@@ -11,27 +11,27 @@ package final class WebhookSender: Sendable {
     package struct Environment: Sendable {
         package var node: String
         /// The nodes that can send now, sorted; empty without a majority.
-        package var senders: @Sendable () -> [String]
-        package var failed: @Sendable (_ webhook: String, _ reason: String) -> Void
-        package var dropped: @Sendable (_ webhook: String, _ count: Int) -> Void
+        package var eligibleNodes: @Sendable () -> [String]
+        package var onFailure: @Sendable (_ webhook: String, _ reason: String) -> Void
+        package var onDrop: @Sendable (_ webhook: String, _ count: Int) -> Void
 
         package init(
-            node: String, senders: @escaping @Sendable () -> [String],
-            failed: @escaping @Sendable (String, String) -> Void,
-            dropped: @escaping @Sendable (String, Int) -> Void
+            node: String, eligibleNodes: @escaping @Sendable () -> [String],
+            onFailure: @escaping @Sendable (String, String) -> Void,
+            onDrop: @escaping @Sendable (String, Int) -> Void
         ) {
-            (self.node, self.senders, self.failed, self.dropped) = (node, senders, failed, dropped)
+            (self.node, self.eligibleNodes, self.onFailure, self.onDrop) = (node, eligibleNodes, onFailure, onDrop)
         }
     }
 
     /// The shortest time between rounds that are not full. Each round costs a synced transaction on every node.
-    private static let interval = Duration.milliseconds(250)
+    private static let minimumRoundInterval = Duration.milliseconds(250)
 
     private let webhook: Webhook
     private let log: EventLog
     private let environment: Environment
     private let sleeper = Sleeper("webhook")
-    /// Waits out `interval`, which `wake` must not shorten.
+    /// Waits out `minimumRoundInterval`, which `wake` must not shorten.
     private let pacer = Sleeper("webhook-pace")
 
     package init(_ webhook: Webhook, _ log: EventLog, _ environment: Environment) {
@@ -47,7 +47,7 @@ package final class WebhookSender: Sendable {
         defer { client?.stop() }
         var (failures, pausedUntil) = (0, Clock.instant())
         while !Task.isCancelled {
-            let earliest = Clock.instant() + WebhookSender.interval
+            let earliest = Clock.instant() + WebhookSender.minimumRoundInterval
             do throws(DatabaseError) {
                 if Clock.instant() >= pausedUntil, var round = try await nextRound() {
                     let sender = client ?? WebhookClient(webhook, recordingIn: log.recentRequests)
@@ -62,7 +62,7 @@ package final class WebhookSender: Sendable {
                     continue
                 }
             } catch {
-                environment.failed(webhook.name, error.description)
+                environment.onFailure(webhook.name, error.description)
                 pausedUntil = Clock.instant() + .seconds(30)
             }
             await sleeper.sleep(seconds: 1)
@@ -72,23 +72,23 @@ package final class WebhookSender: Sendable {
 
     /// Collects the events that are due. Returns nil if there are none, or if another node is the sender.
     private func nextRound() async throws(DatabaseError) -> WebhookRound? {
-        let (now, senders) = (Clock.wall(), environment.senders())
+        let (now, senders) = (Clock.wall(), environment.eligibleNodes())
         guard senders.contains(environment.node) else { return nil }
         let (state, due) = try await log.state(of: webhook)
         let turn = Int(MailEvent.serial(of: webhook.id) >> 33) + state.turn
         guard let due, due <= now, senders[turn % senders.count] == environment.node else { return nil }
         let entries = try await log.store.read { [webhook] file throws(DatabaseError) in
             try file.entries(
-                in: webhook.backlog, after: .init(after: WallTime(milliseconds: 0)),
+                in: webhook.backlogCollection, after: .init(after: WallTime(milliseconds: 0)),
                 expiringBefore: now + EventLog.expiryOffset + .milliseconds(1), limit: WebhookRound.maximumBatches
             ).entries
         }.get()
         var round = WebhookRound(webhook, state)
         let beginning = try await log.oldestBatchTime()
-        let agreed = Clock.agreedWall(grace: WallTime.gracePeriod) ?? .epoch
+        let agreed = Clock.agreedWall(grace: WallTime.expiryGracePeriod) ?? .epoch
         var (batches, stored) = ([(key: String, pending: PendingEvents, count: Int)](), [MailEvent]())
         for entry in entries where stored.count < WebhookRound.maximumEvents {
-            let (pending, key) = (try entry.pending(), entry.key.split(atFirst: "/")?.before ?? entry.key)
+            let (pending, key) = (try entry.pendingEvents(), entry.key.split(atFirst: "/")?.before ?? entry.key)
             guard agreed - pending.created < PendingEvents.lifetime else {
                 round.drop(entry.key, pending)
                 continue
@@ -103,7 +103,7 @@ package final class WebhookSender: Sendable {
         }
         round.isFull = stored.count >= WebhookRound.maximumEvents || entries.count == WebhookRound.maximumBatches
         // Prepared together, because many batches take their message details from the same earlier batch.
-        var prepared = try await log.prepared(stored)[...]
+        var prepared = try await log.enrichedAndRedacted(stored)[...]
         for (key, pending, count) in batches {
             let events = Array(prepared.prefix(count))
             prepared = prepared.dropFirst(count)
@@ -120,15 +120,15 @@ package final class WebhookSender: Sendable {
         let now = Clock.wall()
         var state = round.state(at: now)
         if passingTurn { state.turn += 1 }
-        let entries = round.progress(at: now).map { webhook.backlogEntry($0.key, $0.pending) }
+        let entries = round.backlogUpdates(at: now).map { webhook.backlogEntry($0.key, $0.pending) }
         // Do not wait for replication. If the progress is lost with this node, another node only resends those events.
         _ = try await log.store.write(entries + [try webhook.stateEntry(state)], within: .zero).get()
-        if let error = round.error, round.previous.failingSince == nil,
-            state.failingSince != nil || round.previous.lastError != error
+        if let error = round.error, round.previousState.failingSince == nil,
+            state.failingSince != nil || round.previousState.lastError != error
         {
-            environment.failed(webhook.name, error)
+            environment.onFailure(webhook.name, error)
         }
-        log.addCounts(delivered: round.delivered, dropped: round.dropped)
-        if round.dropped > 0 { environment.dropped(webhook.name, round.dropped) }
+        log.addCounts(delivered: round.deliveredCount, dropped: round.droppedCount)
+        if round.droppedCount > 0 { environment.onDrop(webhook.name, round.droppedCount) }
     }
 }

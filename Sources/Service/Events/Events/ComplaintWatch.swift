@@ -9,34 +9,34 @@ internal import Synchronization
 
 /// Warns before a sender's complaint rate at a mailbox provider reaches 0.3 %, at which Gmail and Yahoo stop accepting its mail.
 package final class ComplaintWatch: Sendable {
-    private static let threshold = 0.002
+    private static let complaintRateThreshold = 0.002
     /// The minimum for a warning, because a rate based on fewer complaints is unreliable.
     private static let minimumComplaints = 3
     /// The shortest pause between reviews, in seconds. After a slow review, the pause is 100 times the review's duration.
-    private static let interval = 10.0
+    private static let minimumIntervalSeconds = 10.0
 
     private let services: NodeServices
-    private let found = Mutex<[Problem]>([])
+    private let currentProblems = Mutex<[Problem]>([])
     private let sleeper = Sleeper("complaint-timer")
 
     package init(_ services: NodeServices) { self.services = services }
 
-    package var problems: [Problem] { found.withLock { $0 } }
+    package var problems: [Problem] { currentProblems.withLock { $0 } }
 
     /// Reviews the complaint rates periodically until the task is cancelled.
     package func run() async {
-        var pause = ComplaintWatch.interval
+        var pause = ComplaintWatch.minimumIntervalSeconds
         while !Task.isCancelled {
             await sleeper.sleep(seconds: pause)
             let start = Clock.instant()
             // A report fails only if the history is off or unreadable, which `status` already shows.
-            let problems = (try? await review()) ?? []
-            found.withLock { $0 = problems }
-            pause = min(max(ComplaintWatch.interval, 100 * (Clock.instant() - start).inSeconds), 600)
+            let problems = (try? await checkComplaintRates()) ?? []
+            currentProblems.withLock { $0 = problems }
+            pause = min(max(ComplaintWatch.minimumIntervalSeconds, 100 * (Clock.instant() - start).inSeconds), 600)
         }
     }
 
-    private func review() async throws(ServiceError) -> [Problem] {
+    private func checkComplaintRates() async throws(ServiceError) -> [Problem] {
         func rows(by grouping: ReportQuery.Grouping, at provider: String? = nil) async throws(ServiceError)
             -> [ReportAnswer.Row]
         {
@@ -50,7 +50,7 @@ package final class ComplaintWatch: Sendable {
         for provider in try await rows(by: .provider).map(\.key) {
             for row in try await rows(by: .sender, at: provider) {
                 let rate = Double(row.complained) / Double(max(row.delivered, row.complained))
-                guard rate >= ComplaintWatch.threshold else { continue }
+                guard rate >= ComplaintWatch.complaintRateThreshold else { continue }
                 problems.append(
                     Problem(
                         .complaintRate, severity: .warning, subject: "\(row.key) at \(provider)",

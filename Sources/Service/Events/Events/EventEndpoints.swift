@@ -8,20 +8,20 @@ extension Endpoints {
         .post("webhooks", .administer, audit: "webhook add", needsMajority: true)
     package static let removeWebhook = Endpoint<WebhookAction, DoneAnswer>
         .post("webhooks/{name}/remove", .administer, audit: "webhook remove")
-        .accepting()
+        .acceptingFields()
     package static let testWebhook = Endpoint<WebhookAction, DoneAnswer>
         .post("webhooks/{name}/test", .operate, audit: "webhook test")
-        .accepting(.event)
+        .acceptingFields(.event)
     package static let replayWebhook = Endpoint<WebhookAction, DoneAnswer>
         .post("webhooks/{name}/replay", .operate, audit: "webhook replay")
-        .accepting(.since, .until)
+        .acceptingFields(.since, .until)
     package static let unsubscribes = Endpoint<Query<UnsubscribesParameter>, UnsubscribesAnswer>
         .get("unsubscribes", .read, "baton unsubscribes list")
     package static let addUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChange>
         .post("unsubscribes", .operate, audit: "unsubscribes add", dryRun: .supported)
     package static let removeUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChange>
         .post("unsubscribes/remove", .operate, audit: "unsubscribes remove", dryRun: .supported)
-        .checkingMembers([.address, .user, .list] as [UnsubscribesAnswer.Entry.CodingKeys])
+        .acceptingNestedFields([.address, .user, .list] as [UnsubscribesAnswer.Entry.CodingKeys])
     package static let rotateTrackingKey = Endpoint<Attribution, DoneAnswer>
         .post("tracking/rotate", .administer, audit: "tracking rotate", needsMajority: true)
     package static let feedSlice = Endpoint<Query<FeedParameter>, FeedSlice>.peer("GET", "events/log")

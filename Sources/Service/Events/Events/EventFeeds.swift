@@ -16,9 +16,9 @@ extension NodeServices {
         let node = process.directory.replica.node
         return try await withEvents { events throws(DatabaseError) in
             try await LogFeed(events.log, of: user, on: node).page(query) { position in
-                let peers = await gather(
+                let peers = await gatherFromPeers(
                     Endpoints.feedSlice.query(.user, user).query(.after, "\(position)"),
-                    from: otherNodes().filter { position.isOn($0.name) }, timeout: PeerTimeout.listing)
+                    from: otherNodes().filter { position.isOnNode($0.name) }, timeout: PeerTimeout.listing)
                 return peers.responses.first?.answer
             }
         }

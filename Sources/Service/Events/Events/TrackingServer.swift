@@ -48,7 +48,7 @@ package final class TrackingServer: Sendable {
         options.trustedProxies = configuration.trustedProxies
         guard settings.listen != nil else { return options }
         (options.maximumBody, options.wantsHeaders) = (8 << 10, true)
-        options.connections = UInt32(Configuration.apiConnections)
+        options.maximumConnections = UInt32(Configuration.maximumAPIConnections)
         try options.readCertificate(settings.certificateFile, settings.privateKeyFile, "tracking")
         return options
     }
@@ -74,7 +74,7 @@ private final class TrackingService: HTTPService {
     private let broadcasts: BroadcastHost
     private let clients: HTTPClients
     /// Cached, so that a request does not wait for the node's event loop.
-    private let known = Mutex<EventServices?>(nil)
+    private let cachedEventServices = Mutex<EventServices?>(nil)
     private let limiter = Mutex(VisitLimiter())
 
     init(
@@ -94,11 +94,12 @@ private final class TrackingService: HTTPService {
     }
 
     private func respond(to request: HTTPRequest) async -> HTTPResponse {
-        if known.withLock({ $0 == nil }), let events = await services.state.eventServices() {
-            known.withLock { $0 = events }
+        if cachedEventServices.withLock({ $0 == nil }), let events = await services.state.eventServices() {
+            cachedEventServices.withLock { $0 = events }
         }
         // A node with a new disk has no tracking keys until it has replicated them from the other nodes.
-        guard let events = known.withLock({ $0 }), let keys = events.trackingKeys.keys, !keys.isEmpty else {
+        guard let events = cachedEventServices.withLock({ $0 }), let keys = events.trackingKeys.keys, !keys.isEmpty
+        else {
             return TrackingService.tryLaterResponse
         }
         // Balancers must check this instead of the admin API's `/readyz`, because redirects work even without a majority.
@@ -122,7 +123,7 @@ private final class TrackingService: HTTPService {
             var response = HTTPResponse.text("", status: 302)
             response.headers.append(("Location", token.detail))
             return response
-        case (.unsubscribe, "GET"): return await page(.question, token, request)
+        case (.unsubscribe, "GET"): return await page(.confirmationPrompt, token, request)
         case (.unsubscribe, "POST"): return await unsubscribe(token, request, events)
         default: return .text("Expected GET.\n", status: 405)
         }
@@ -133,10 +134,10 @@ private final class TrackingService: HTTPService {
     {
         let (isUndo, isForAll) = UnsubscribePage.choice(in: request.body)
         var token = link
-        if isForAll { token.detail = MailingList.all }
+        if isForAll { token.detail = MailingList.wildcardName }
         let subject = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
         do throws(DatabaseError) {
-            let isCurrent = await services.catchUp()
+            let isCurrent = await services.catchUpStore()
             let since = try await events.unsubscriptions.find([subject])[subject]
             if isCurrent, since?.origin == .complaint { return await page(.complained, token, request) }
             // Refuse to resubscribe while this node's store is stale, because it may be missing a complaint.
@@ -152,7 +153,7 @@ private final class TrackingService: HTTPService {
                 return await page(outcome == .done ? .unsubscribed : .unavailable, token, request)
             }
             // The list's mail resumes only if the recipient is unsubscribed neither from that list nor from all lists.
-            token.detail = isForAll ? link.detail : MailingList.all
+            token.detail = isForAll ? link.detail : MailingList.wildcardName
             let other = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
             guard let remaining = try await events.unsubscriptions.find([other])[other] else {
                 return await page(.resubscribed, link, request)
@@ -168,7 +169,7 @@ private final class TrackingService: HTTPService {
         // The page must work even if the store fails, which `status` shows.
         let title = (try? await services.title(ofList: token.detail, key: token.user)) ?? token.detail
         let html = page.html(
-            title: token.detail == MailingList.all ? nil : title, sender: token.sender,
+            title: token.detail == MailingList.wildcardName ? nil : title, sender: token.sender,
             languages: request.header("Accept-Language") ?? "")
         var response = HTTPResponse(
             status: page == .unavailable ? 503 : 200, contentType: "text/html; charset=utf-8", body: Array(html.utf8))
@@ -187,7 +188,7 @@ private final class TrackingService: HTTPService {
         event.detail = token.detail
         event.userAgent = String(
             decoding: (request.header("User-Agent") ?? "").utf8.characterSafePrefix(300), as: UTF8.self)
-        if token.kind != .unsubscribe { event.machine = Visitor(userAgent: event.userAgent).rawValue }
+        if token.kind != .unsubscribe { event.botKind = Visitor(userAgent: event.userAgent).rawValue }
         if settings.withLock({ $0.storeAddresses }) {
             // Without `http.trustedProxies`, treat any peer as a load balancer and use the last `X-Forwarded-For` address.
             let trustsAnyPeer = services.process.currentConfiguration.trustedProxies.isEmpty

@@ -44,7 +44,7 @@ package struct UnsubscribesRequest: Codable, Hashable, Sendable {
 }
 
 package struct UnsubscribesChange: Codable, Hashable, Sendable {
-    package struct Refused: Codable, Hashable, Sendable {
+    package struct RefusedEntry: Codable, Hashable, Sendable {
         package var index: Int
         package var text: String
     }
@@ -52,7 +52,7 @@ package struct UnsubscribesChange: Codable, Hashable, Sendable {
     package var changed = 0
     /// The number of entries that were already in the requested state.
     package var unchanged = 0
-    package var refused: [Refused] = []
+    package var refused: [RefusedEntry] = []
 }
 
 /// Manages the addresses that have unsubscribed from lists, and the secret key that protects unsubscribe links.
@@ -105,7 +105,7 @@ package struct UnsubscribeService: Service {
                     throw ServiceError("at: expected a time such as 2026-12-01T08:00:00Z, got \(text)")
                 }
                 guard let origin = OptOut.Origin(rawValue: entry.origin ?? "operator") else {
-                    throw ServiceError("origin: \(OptOut.Origin.expectation)")
+                    throw ServiceError("origin: \(OptOut.Origin.expectedValuesMessage)")
                 }
                 if isAdding { try Parse.rejectPattern(entry.address, remedy: "give each address") }
                 let subject = try Unsubscription(entry)
@@ -117,7 +117,7 @@ package struct UnsubscribeService: Service {
                 change.refused.append(.init(index: index, text: error.text))
             }
         }
-        let isCurrent = await services.catchUp()
+        let isCurrent = await services.catchUpStore()
         let existing = try await services.withEvents { [all = Array(entries.keys)] events throws(DatabaseError) in
             try await events.unsubscriptions.find(all)
         }
@@ -135,7 +135,7 @@ package struct UnsubscribeService: Service {
         }
         // The write above waits for a majority even if it is empty, because this may be the retry of a request that timed out.
         if outcome == .done, written.isEmpty { return change }
-        try await confirm(outcome, as: .init(listing: written.map(\.subject.address).sorted()))
+        try await auditAndRequireMajority(outcome, as: .init(listing: written.map(\.subject.address).sorted()))
         return change
     }
 
@@ -143,7 +143,7 @@ package struct UnsubscribeService: Service {
         let outcome = try await services.withEvents { events throws(DatabaseError) in
             try await events.trackingKeys.add().get()
         }
-        try await confirm(outcome, as: .init("the key for tracking links"))
+        try await auditAndRequireMajority(outcome, as: .init("the key for tracking links"))
         return DoneAnswer(text: "new mail uses a new key; the links in earlier mail keep working")
     }
 }

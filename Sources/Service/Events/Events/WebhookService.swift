@@ -43,7 +43,7 @@ package struct WebhookService: Service {
         }
         let (all, now) = (try await services.withEvents { $0.log.webhooks }, await services.state.time())
         let old = all.first { $0.name == asked.name }
-        guard old == nil || asked.replace == true || Ensure.isRequested else {
+        guard old == nil || asked.replace == true || EnsureMode.isRequested else {
             throw ServiceError("a webhook named \(asked.name) already exists; to change it, add --replace", .conflict)
         }
         guard old != nil || asked.url != nil else {
@@ -55,7 +55,7 @@ package struct WebhookService: Service {
         var webhook =
             old ?? Webhook(name: asked.name, id: hexadecimal(randomBytes(8)), by: caller.name, at: now)
         try webhook.apply(asked)
-        guard !webhook.samples(at: now).isEmpty else {
+        guard !webhook.sampleEvents(at: now).isEmpty else {
             throw ServiceError("events: the format \(webhook.format.rawValue) has none of these events")
         }
         if let secret = asked.secret, let problem = webhook.problem(ofSecret: secret) {
@@ -70,11 +70,11 @@ package struct WebhookService: Service {
         var answer = WebhookAnswer(name: webhook.name, secret: webhook.secret.isEmpty ? nil : webhook.verificationKey)
         // A secret is shown only once. The verification key of the format `sendgrid` is public.
         if let old, answer.secret == old.secret { (answer.secret, answer.secretKept) = (nil, true) }
-        if Ensure.isRequested, webhook == old { return answer }
+        if EnsureMode.isRequested, webhook == old { return answer }
         let value: Data
         do { value = try JSONEncoder().encode(webhook) } catch { throw ServiceError("\(error)", .failed) }
         let write = RecordWrite(key: Webhook.recordPrefix + webhook.name, value: Array(value))
-        try await confirm(
+        try await auditAndRequireMajority(
             services.records.write([write], by: caller.name),
             as: .init("\(webhook.name): \(webhook.displayedURL)"))
         // Wait until every node has seen the webhook, so that no later event is missed. Sleep fails only on cancellation.
@@ -86,7 +86,7 @@ package struct WebhookService: Service {
     package func remove(_ name: String) async throws(ServiceError) -> DoneAnswer {
         let webhook = try await webhook(named: name)
         let write = RecordWrite(key: Webhook.recordPrefix + webhook.name, value: nil)
-        try await confirm(
+        try await auditAndRequireMajority(
             services.records.write([write], by: caller.name), as: .init(webhook.name))
         return DoneAnswer(text: "the webhook \(webhook.name) is removed")
     }
@@ -95,7 +95,7 @@ package struct WebhookService: Service {
     package func test(_ name: String, _ asked: WebhookAction) async throws(ServiceError) -> DoneAnswer {
         let webhook = try await webhook(named: name)
         let now = await services.state.time()
-        let samples = webhook.samples(at: now)
+        let samples = webhook.sampleEvents(at: now)
         let wanted = asked.event ?? (samples.first { $0.kind == .delivered } ?? samples.first)?.kind.rawValue ?? ""
         guard let event = samples.first(where: { $0.kind.rawValue == wanted }) else {
             throw ServiceError(
@@ -115,8 +115,8 @@ package struct WebhookService: Service {
     package func replay(_ name: String, _ asked: WebhookAction) async throws(ServiceError) -> DoneAnswer {
         let webhook = try await webhook(named: name)
         let now = await services.state.time()
-        let since = try Parse.past(asked.since ?? "nothing", "since", now)
-        let until = try asked.until.map { text throws(ServiceError) in try Parse.past(text, "until", now) } ?? now
+        let since = try Parse.pastTime(asked.since ?? "nothing", "since", now)
+        let until = try asked.until.map { text throws(ServiceError) in try Parse.pastTime(text, "until", now) } ?? now
         guard since < until else { throw ServiceError("since: must be earlier than until") }
         let count = try await services.withEvents { events throws(DatabaseError) in
             try await events.log.replay(to: webhook, since: since, until: until)
@@ -137,7 +137,7 @@ extension Webhook {
     private static let maximumUsers = 20
 
     /// A sample event of each kind that the webhook subscribes to.
-    fileprivate func samples(at time: WallTime) -> [MailEvent] {
+    fileprivate func sampleEvents(at time: WallTime) -> [MailEvent] {
         events.map { MailEvent(sample: $0, user: users.first ?? "", at: time) }.filter(wants)
     }
 

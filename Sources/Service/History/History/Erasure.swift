@@ -17,13 +17,13 @@ extension HistoryService {
         eraseContacts: (String) async throws(ServiceError) -> Void
     ) async throws(ServiceError) -> EraseAnswer {
         let address = try Parse.mailbox(asked.address, "address")
-        let (now, ownKey) = (await services.state.time(), try await services.withErasures { $0.currentKey })
+        let (now, ownKey) = (await services.state.time(), try await services.withErasures { $0.currentHashKey })
         let (time, key) = (time ?? now, key ?? ownKey)
         let forwarded = Endpoints.erase.appending([ErasureParameter.at: time.rfc3339, .key: key])
         let members = reach == .local ? [] : await services.otherNodes()
         // Erase on the peers concurrently, since each node may take seconds to rewrite its files.
-        async let responses = services.gather(forwarded, asked, from: members, timeout: PeerTimeout.command)
-        var answer = try await eraseHere(address, at: time, key: key, eraseContacts)
+        async let responses = services.gatherFromPeers(forwarded, asked, from: members, timeout: PeerTimeout.command)
+        var answer = try await eraseLocally(address, at: time, key: key, eraseContacts)
         let peers = await responses
         for (_, other) in peers.responses {
             answer.removed = max(answer.removed, other.removed)
@@ -37,17 +37,18 @@ extension HistoryService {
     }
 
     /// Erases the address from all data that queries can return. `ErasureSweeper` clears the other files afterwards.
-    private func eraseHere(
+    private func eraseLocally(
         _ address: String, at time: WallTime, key: String, _ eraseContacts: (String) async throws(ServiceError) -> Void
     ) async throws(ServiceError) -> EraseAnswer {
         var answer = EraseAnswer(removed: 0, remains: [], silent: [])
         let node = await services.state.facts().name
         // Use `storage.historyFiles`, so that files left from before the history was disabled are erased too.
-        answer.removed = try await services.storage.historyFiles?.erase(address, at: time, key: key).intoHistory() ?? 0
+        answer.removed =
+            try await services.storage.historyFiles?.erase(address, at: time, key: key).unwrapHistoryWrite() ?? 0
         if let entry = services.storage.historyFiles?.erasures.entry(for: address, at: time, key: key) {
             answer.id = entry.id
             // Errors can be ignored: the store logs them, and `ErasureExchange` writes the entry later.
-            try? await services.storage.store()?.merge([entry.stored])
+            try? await services.storage.store()?.merge([entry.storeEntry])
         }
         // Compact now: messages moved from a damaged journal may be in a newer one, which `ErasureSweeper` would skip.
         await services.journals.compactOwnedJournals()
@@ -90,7 +91,7 @@ extension HistoryService {
         let me = await services.state.facts().name
         var waiting = reason.map { [ErasureAnswer.Node(node: me, reason: $0)] } ?? []
         if reach == .cluster {
-            let peers = await services.gather(Endpoints.erasureProgress[id], timeout: PeerTimeout.listing)
+            let peers = await services.gatherFromPeers(Endpoints.erasureProgress[id], timeout: PeerTimeout.listing)
             waiting += peers.responses.flatMap(\.answer.waitingFor)
             waiting += peers.silent.map { ErasureAnswer.Node(node: $0, reason: "not responding") }
         }

@@ -11,7 +11,7 @@ final class ErasureExchange: Sendable {
     fileprivate static let collection = "erasures"
 
     /// The store's erasure count and the digest of the local erasures at the last synchronization.
-    private let lastEqual = Mutex("")
+    private let lastSyncedFingerprint = Mutex("")
 
     /// Call this before copying history, because one peer may still have rows that another peer has erased.
     func run(_ services: NodeServices, with members: [Membership.Member]) async throws(ServiceError) {
@@ -22,18 +22,18 @@ final class ErasureExchange: Sendable {
         try await services.waitForStore()
         let state =
             "\(store.status.counts[ErasureExchange.collection] ?? 0) \(try await services.withErasures { $0.digest })"
-        guard state != lastEqual.withLock({ $0 }) else { return }
+        guard state != lastSyncedFingerprint.withLock({ $0 }) else { return }
         let stored = try await store.entries(in: ErasureExchange.collection, prefix: "").compactMap(Erasures.Entry.init)
-        try await services.storage.historyFiles?.add(stored).intoHistory()
+        try await services.storage.historyFiles?.add(stored).unwrapHistoryWrite()
         let own = try await services.withErasures { $0.entries(after: "", limit: .max) }
-        do { try await store.merge(Set(own).subtracting(stored).map(\.stored)) } catch { throw ServiceError(error) }
-        lastEqual.withLock { $0 = state }
+        do { try await store.merge(Set(own).subtracting(stored).map(\.storeEntry)) } catch { throw ServiceError(error) }
+        lastSyncedFingerprint.withLock { $0 = state }
     }
 }
 
 extension Erasures.Entry {
     /// The erasure as a store entry. Each erasure has its own key, so the collection's count changes with every new erasure.
-    var stored: StoreEntry {
+    var storeEntry: StoreEntry {
         StoreEntry(
             collection: ErasureExchange.collection, key: id, value: Array(key.utf8), time: WallTime(milliseconds: time))
     }

@@ -17,7 +17,7 @@ package final class ErasureSweeper: Sendable {
     /// How long a sweep waits for the journals before it restarts to include newer erasures, which would otherwise be delayed.
     private static let journalTimeout = Duration.seconds(5)
     /// Backoff limits for repeating compaction requests, which can be lost or reach a node that no longer owns the journal.
-    private static let requestPauses = Duration.seconds(2)...Duration.seconds(60)
+    private static let compactionRetryDelayRange = Duration.seconds(2)...Duration.seconds(60)
 
     private let services: NodeServices
     private let sleeper = Sleeper("erasure-timer")
@@ -36,7 +36,7 @@ package final class ErasureSweeper: Sendable {
             var pause = 1.0
             do throws(DatabaseError) {
                 try await sweep(history)
-                try await services.idempotencyLog.applyToArrivals(history.erasures)
+                try await services.idempotencyLog.applyToReplicatedResponses(history.erasures)
                 // A restored backup, or a node that was offline, can reintroduce the unsubscribes of an erased address.
                 if Clock.instant() >= nextStoreSweep, try await sweepStore(history.erasures, { false }) {
                     nextStoreSweep = Clock.instant() + .days(1)
@@ -52,7 +52,7 @@ package final class ErasureSweeper: Sendable {
     }
 
     private func sweep(_ history: HistoryFollower) async throws(DatabaseError) {
-        let due = history.erasures.unswept
+        let due = history.erasures.unsweptEntries
         guard let latest = due.map(\.time).max() else { return }
         activity.withLock { $0 = "rewriting trace and feedback files" }
         try await services.journals.redactTracesAndFeedback()
@@ -64,15 +64,16 @@ package final class ErasureSweeper: Sendable {
             let journalDeadline = Clock.instant() + ErasureSweeper.journalTimeout
             func waitToRetry() async -> Bool {
                 await sleeper.sleep(seconds: ErasureSweeper.pollInterval)
-                return !Task.isCancelled && (Clock.instant() < journalDeadline || history.erasures.unswept == due)
+                return !Task.isCancelled
+                    && (Clock.instant() < journalDeadline || history.erasures.unsweptEntries == due)
             }
             let time = WallTime(milliseconds: latest)
-            guard try await catchUp(openedBy: time, waitToRetry) else { return }
+            guard try await catchUpJournals(openedBy: time, waitToRetry) else { return }
             activity.withLock { $0 = "discarding kept mail" }
             while await !services.journals.discardErasedMail(history.erasures, keptBy: time) {
                 guard await waitToRetry() else { return }
             }
-            guard try await compact(openedBy: time, waitToRetry) else { return }
+            guard try await compactJournals(openedBy: time, waitToRetry) else { return }
             activity.withLock { $0 = "rewriting the event log" }
             try await services.state.eventServices()?.log.applyErasures()
             guard try await sweepStore(history.erasures, waitToRetry) else { return }
@@ -89,12 +90,12 @@ package final class ErasureSweeper: Sendable {
             guard await waitToRetry() else { return false }
         }
         try await Unsubscriptions(store: store).apply(erasures)
-        try await store.truncateLog()
+        try await store.truncateWriteAheadLog()
         return true
     }
 
     /// Waits for the frames that peers have committed so far, because a lagging copy may show a finished message as still queued.
-    private func catchUp(
+    private func catchUpJournals(
         openedBy time: WallTime, _ waitToRetry: () async -> Bool
     ) async throws(DatabaseError) -> Bool {
         activity.withLock { $0 = "catching up on journals" }
@@ -102,7 +103,7 @@ package final class ErasureSweeper: Sendable {
         repeat {
             let files = try await services.journals.journalFiles(openedBy: time)
             if !files.isSubset(of: targets.keys) {
-                let peers = await services.gather(
+                let peers = await services.gatherFromPeers(
                     Endpoints.committedOffsets, timeout: PeerTimeout.listing)
                 // A local replica may be of a retired journal, so take targets only from owned journals and from peers.
                 var offsets = await services.journals.committedOffsets(ownedOnly: true)
@@ -118,19 +119,21 @@ package final class ErasureSweeper: Sendable {
     }
 
     /// Asks the journals' owners to append checkpoints, and waits until this node's copies are compacted or deleted.
-    private func compact(
+    private func compactJournals(
         openedBy time: WallTime, _ waitToRetry: () async -> Bool
     ) async throws(DatabaseError) -> Bool {
         guard try await !services.journals.journalFiles(openedBy: time).isEmpty else { return true }
         activity.withLock { $0 = "compacting journals" }
         await services.journals.compactJournals()
-        var (requestAt, pause) = (Clock.instant(), ErasureSweeper.requestPauses.lowerBound)
+        var (requestAt, pause) = (Clock.instant(), ErasureSweeper.compactionRetryDelayRange.lowerBound)
         repeat {
             let files = try await services.journals.journalFiles(openedBy: time)
             if await services.journals.isCompactionPending() {
                 guard Clock.instant() >= requestAt else { continue }
                 _ = await services.askPeers(Endpoints.compactJournals.request(), timeout: PeerTimeout.listing)
-                (requestAt, pause) = (Clock.instant() + pause, min(pause * 2, ErasureSweeper.requestPauses.upperBound))
+                (requestAt, pause) = (
+                    Clock.instant() + pause, min(pause * 2, ErasureSweeper.compactionRetryDelayRange.upperBound)
+                )
             } else if await files.isSubset(of: services.journals.committedOffsets(ownedOnly: false).keys) {
                 // Compaction is done, and no file of a retired journal remains.
                 return true

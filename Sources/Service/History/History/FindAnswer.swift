@@ -41,13 +41,13 @@ package struct FindAnswer: Codable, Hashable, Sendable {
 
         package init(_ row: MailRow) {
             id = row.id.description
-            accepted = row.accepted.rfc3339
+            accepted = row.acceptedAt.rfc3339
             sender = row.sender
             recipient = row.address
-            index = row.recipient
+            index = row.recipientIndex
             user = row.user.isEmpty ? nil : row.user
             state = row.state.name
-            changed = row.changed.rfc3339
+            changed = row.changedAt.rfc3339
             delaySeconds = row.delay.inSeconds
             upstream = row.upstream.isEmpty ? nil : row.upstream
             code = row.code == 0 || row.hasOperatorComment ? nil : row.code
@@ -65,23 +65,25 @@ package struct FindAnswer: Codable, Hashable, Sendable {
             func list(_ texts: [String]) -> [String]? { texts.isEmpty ? nil : texts }
             if let bounce = row.lateBounce {
                 // Date the bounce later than the `250`, because the latest row wins when the nodes' results are merged.
-                let time = max(bounce.time, row.changed + .milliseconds(1))
+                let time = max(bounce.time, row.changedAt + .milliseconds(1))
                 (state, changed, delaySeconds) = (
-                    MailRow.State.bounced.name, time.rfc3339, (time - row.accepted).inSeconds
+                    MailRow.State.bounced.name, time.rfc3339, (time - row.acceptedAt).inSeconds
                 )
                 (code, reply) = (bounce.code == 0 ? nil : bounce.code, bounce.text.isEmpty ? nil : bounce.text)
             }
-            confirmed = row.confirmation.map { max($0.time, row.changed).rfc3339 }
+            confirmed = row.confirmation.map { max($0.time, row.changedAt).rfc3339 }
             resentFrom = list(row.notes(.resent).map(\.upstream))
             uncertain = row.notes(.uncertain).first?.text
             tags = list(row.notes(.tag).map(\.text).filter { !$0.isEmpty }.sorted())
             let subscription = row.notes.last { $0.kind == .unsubscribed || $0.kind == .resubscribed }
-            guard row.opens > 0 || subscription != nil else { return }
-            (opens, clicks, unsubscribed) = (row.opens, row.notes(.clicked).count, subscription?.kind == .unsubscribed)
+            guard row.openCount > 0 || subscription != nil else { return }
+            (opens, clicks, unsubscribed) = (
+                row.openCount, row.notes(.clicked).count, subscription?.kind == .unsubscribed
+            )
         }
 
         /// The sort key that picks the newest of the nodes' copies of a row. If time and tries are equal, more notes win.
-        var recency: (String, UInt32, Int) {
+        var recencySortKey: (String, UInt32, Int) {
             let facts = [confirmed != nil, tags != nil, unsubscribed != nil, uncertain != nil].count(where: \.self)
             return (changed, tries, facts &+ (opens ?? 0) &+ (clicks ?? 0))
         }

@@ -33,9 +33,9 @@ extension NodeServices {
         guard let after = query[.after].flatMap({ Int64($0) }) else {
             throw ServiceError("after: expected the key of a row")
         }
-        let page = try await requireHistory().export { files throws(DatabaseError) in
+        let page = try await requireHistory().runOnExportThread { files throws(DatabaseError) in
             try files.rows(of: journals, day: day, after: after, limit: NodeServices.rowsPerPage)
-        }.fromHistory()
+        }.unwrapHistoryRead()
         guard let page else {
             throw ServiceError("the history of \(MailHistory.date(of: day)) is gone or damaged", .conflict)
         }
@@ -49,16 +49,16 @@ extension NodeServices {
         guard let follower = storage.historyFiles else {
             throw ServiceError("this node records no erasures", .notFound)
         }
-        return try await follower.export { history throws(DatabaseError) in
+        return try await follower.runOnExportThread { history throws(DatabaseError) in
             try history.erasures.load()
             return work(history.erasures)
-        }.fromHistory()
+        }.unwrapHistoryRead()
     }
 
     private func export<Body: Sendable>(
         _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Body
     ) async throws(ServiceError) -> Body {
-        try await requireHistory().export(work).fromHistory()
+        try await requireHistory().runOnExportThread(work).unwrapHistoryRead()
     }
 }
 

@@ -15,13 +15,13 @@ internal import Synchronization
 /// crash the next round finds what is missing.
 package final class HistoryReplicator: Sendable {
     /// The pause between rounds doubles up to the upper bound, and returns to the lower bound when something changes.
-    private static let pauses = Duration.seconds(1)...Duration.seconds(30)
+    private static let roundIntervalRange = Duration.seconds(1)...Duration.seconds(30)
 
     /// The inputs of a round other than the history files. A change makes the last round's result stale.
     private struct RoundInputs: Equatable {
         var members: [String]
-        var quarantines: Int
-        var restores: Int
+        var quarantineCount: Int
+        var restoreCount: Int
     }
 
     private struct State {
@@ -34,7 +34,7 @@ package final class HistoryReplicator: Sendable {
     private let sleeper = Sleeper("history-timer")
     private let state = Mutex(State())
     private let erasures = ErasureExchange()
-    private let restores = Atomic(0)
+    private let restoreCount = Atomic(0)
 
     package init(_ services: NodeServices) { self.services = services }
 
@@ -52,7 +52,7 @@ package final class HistoryReplicator: Sendable {
 
     /// Invalidates earlier comparisons, because a node has restored history from a backup.
     package func invalidateComparisons() {
-        restores.add(1, ordering: .relaxed)
+        restoreCount.add(1, ordering: .relaxed)
         sleeper.wake()
     }
 
@@ -60,23 +60,23 @@ package final class HistoryReplicator: Sendable {
         // A restarted peer may offer history that it did not offer before: it may have been upgraded or reconfigured.
         RoundInputs(
             members: members.map { "\($0.status.replica) \($0.isReachable) \($0.status.incarnation ?? 0)" },
-            quarantines: history.condition.quarantines, restores: restores.load(ordering: .relaxed))
+            quarantineCount: history.condition.quarantineCount, restoreCount: restoreCount.load(ordering: .relaxed))
     }
 
     /// Runs rounds until the task is cancelled.
     package func run() async {
         var copying = HistoryCopying()
-        var pause = HistoryReplicator.pauses.lowerBound
+        var pause = HistoryReplicator.roundIntervalRange.lowerBound
         while !Task.isCancelled {
-            let quarantines = services.history?.condition.quarantines
+            let quarantines = services.history?.condition.quarantineCount
             if let history = services.history, await runRound(history, &copying) {
-                pause = HistoryReplicator.pauses.lowerBound
+                pause = HistoryReplicator.roundIntervalRange.lowerBound
             } else if services.history == nil {
                 await fetchErasures()
             }
             let end = Clock.instant() + pause
-            pause = min(pause * 2, HistoryReplicator.pauses.upperBound)
-            while Clock.instant() < end, services.history?.condition.quarantines == quarantines {
+            pause = min(pause * 2, HistoryReplicator.roundIntervalRange.upperBound)
+            while Clock.instant() < end, services.history?.condition.quarantineCount == quarantines {
                 if await sleeper.sleep(seconds: 1) { break }
             }
         }
@@ -108,9 +108,10 @@ package final class HistoryReplicator: Sendable {
         do throws(ServiceError) {
             var hasCopied = false
             if !members.isEmpty {
-                let round = try await HistoryRound(services, history, me: facts.name, members, replicas: facts.replicas)
+                let round = try await HistoryRound(
+                    services, history, me: facts.name, members, replicas: facts.replicaCount)
                 let today = MailHistory.day(of: Clock.wall())
-                copying.beginRound(round.survey, quarantined: round.condition.quarantined, today: today)
+                copying.beginRound(round.clusterOverview, quarantined: round.condition.quarantined, today: today)
                 while let step = copying.step {
                     let outcome = try await perform(step, in: round, members, daysLeft: copying.daysLeft)
                     copying.advance(outcome, at: Clock.instant())

@@ -19,7 +19,7 @@ struct HistoryRound: Sendable {
     let condition: HistoryCondition
     /// The peers in this round. Excludes peers that are down, keep no history, or run a release that cannot copy history.
     private var peers: [String: Membership.Member] = [:]
-    let survey: HistorySurvey
+    let clusterOverview: ClusterHistoryOverview
 
     init(
         _ services: NodeServices, _ history: HistoryFollower, me: String, _ members: [Membership.Member], replicas: Int
@@ -28,18 +28,18 @@ struct HistoryRound: Sendable {
         self.history = history
         self.localNode = me
         condition = history.condition
-        var overviews = [me: try await history.overview().fromHistory()]
+        var overviews = [me: try await history.overview().unwrapHistoryRead()]
         let request = Endpoints.historyOverview.request()
         var responses = await services.askPeers(request, members.filter(\.isReachable), PeerTimeout.listing)
         for (node, overview) in responses.decoded(as: HistoryOverview.self) {
             overviews[node] = overview
             peers[node] = members.first { $0.name == node }
         }
-        guard responses.silent.isEmpty else {
+        guard responses.unresponsiveNodes.isEmpty else {
             throw ServiceError(
-                "no overview of the history from \(responses.silent.joined(separator: ", "))", .unavailable)
+                "no overview of the history from \(responses.unresponsiveNodes.joined(separator: ", "))", .unavailable)
         }
-        survey = HistorySurvey(
+        clusterOverview = ClusterHistoryOverview(
             me: me, overviews: overviews.mapValues { ($0.stamps, $0.reading) }, absent: members.count - peers.count,
             replicas: replicas)
     }
@@ -59,17 +59,20 @@ struct HistoryRound: Sendable {
     private func segmentPositions(of day: Int, on node: String) async -> Result<Segments, ServiceError> {
         do throws(ServiceError) {
             guard node == localNode else {
-                return .success(try await ask(node, Endpoints.historySegments.query(.day, "\(day)")))
+                return .success(try await fetchPage(node, Endpoints.historySegments.query(.day, "\(day)")))
             }
-            let own = await history.export { files throws(DatabaseError) in try files.segmentPositions(of: day) }
-            return .success(try own.fromHistory())
+            let own = await history.runOnExportThread { files throws(DatabaseError) in
+                try files.segmentPositions(of: day)
+            }
+            return .success(try own.unwrapHistoryRead())
         } catch {
             return .failure(error)
         }
     }
 
     func totals(of transfer: HistoryCopying.Transfer) async throws(ServiceError) -> [SegmentTotals] {
-        let totals: [SegmentTotals] = try await ask(transfer.source, Endpoints.historyTotals.query(transfer.query))
+        let totals: [SegmentTotals] = try await fetchPage(
+            transfer.source, Endpoints.historyTotals.query(transfer.query))
         guard let last = totals.last, transfer.journals.contains(last.journal) else {
             throw ServiceError(
                 "\(transfer.source) no longer has the history of \(MailHistory.date(of: transfer.day))", .unavailable)
@@ -87,8 +90,8 @@ struct HistoryRound: Sendable {
         var query = transfer.query
         query[.after] = "\(after)"
         let began = Clock.instant()
-        let page: SegmentRows = try await ask(transfer.source, Endpoints.historyRows.query(query))
-        try await history.store(page, day: transfer.day).intoHistory()
+        let page: SegmentRows = try await fetchPage(transfer.source, Endpoints.historyRows.query(query))
+        try await history.store(page, day: transfer.day).unwrapHistoryWrite()
         copied(page.count)
         let least = Double(page.count) / HistoryRound.rowsPerSecond
         await sleeper.sleep(seconds: least - (Clock.instant() - began).inSeconds)
@@ -97,17 +100,18 @@ struct HistoryRound: Sendable {
     }
 
     func store(_ totals: [SegmentTotals], day: Int, hasRows: Bool) async throws(ServiceError) {
-        try await history.store(totals, day: day, hasRows: hasRows, quarantines: condition.quarantines).intoHistory()
+        try await history.store(totals, day: day, hasRows: hasRows, quarantines: condition.quarantineCount)
+            .unwrapHistoryWrite()
     }
 
     func markReplaced(_ file: QuarantinedFile) async throws(ServiceError) {
-        try await history.markReplaced(file).intoHistory()
+        try await history.markReplaced(file).unwrapHistoryWrite()
     }
 
-    private func ask<Body: Decodable>(
+    private func fetchPage<Body: Decodable>(
         _ node: String, _ endpoint: HistoryPageEndpoint<Body>
     ) async throws(ServiceError) -> Body {
-        guard let member = peers[node], let body: Body = try await services.askHistory(member, endpoint) else {
+        guard let member = peers[node], let body: Body = try await services.fetchHistoryPage(member, endpoint) else {
             throw ServiceError("\(node) no longer keeps a history", .unavailable)
         }
         return body
@@ -120,7 +124,7 @@ extension HistoryCopying.Transfer {
 
 extension NodeServices {
     /// Calls a history route on a peer. Returns nil if the peer keeps no history.
-    func askHistory<Body: Decodable>(
+    func fetchHistoryPage<Body: Decodable>(
         _ member: Membership.Member, _ endpoint: HistoryPageEndpoint<Body>
     ) async throws(ServiceError) -> Body? {
         let request = endpoint.request()

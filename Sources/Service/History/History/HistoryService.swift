@@ -17,12 +17,12 @@ extension NodeServices {
 
 extension Result where Failure == DatabaseError {
     /// The value, or an error response for a history that cannot be read.
-    package func fromHistory() throws(ServiceError) -> Success {
+    package func unwrapHistoryRead() throws(ServiceError) -> Success {
         try mapError { ServiceError("cannot read the message history: \($0)", .failed) }.get()
     }
 
     /// Converts a failed update of the history to an HTTP 500 error.
-    package func intoHistory() throws(ServiceError) -> Success {
+    package func unwrapHistoryWrite() throws(ServiceError) -> Success {
         try mapError { ServiceError("cannot update the message history: \($0)", .failed) }.get()
     }
 }
@@ -36,29 +36,33 @@ extension HistoryFollower {
             guard let id = ULID(text: text) else { continue }
             recipients[id, default: []] += UInt32(index).map { [$0] } ?? []
         }
-        return try await find(Array(recipients.keys), recipients: recipients).fromHistory().map { FindAnswer.Mail($0) }
+        return try await find(Array(recipients.keys), recipients: recipients).unwrapHistoryRead().map {
+            FindAnswer.Mail($0)
+        }
     }
 }
 
 /// Searches, counts and erases the message history, and merges the results of all nodes.
 package struct HistoryService: Sendable {
     let services: NodeServices
-    let reach: Reach
+    let reach: QueryScope
     /// The nodes that searches skip and report as silent, so that a series of searches waits for each only once.
     package var unresponsiveNodes: [String] = []
 
-    package init(_ services: NodeServices, reach: Reach = .cluster) { (self.services, self.reach) = (services, reach) }
+    package init(_ services: NodeServices, reach: QueryScope = .cluster) {
+        (self.services, self.reach) = (services, reach)
+    }
 
     /// The history's rows for the messages whose id has this prefix.
-    package func mail(id prefix: String, limit: Int) async throws(ServiceError) -> FindAnswer {
+    package func findMail(id prefix: String, limit: Int) async throws(ServiceError) -> FindAnswer {
         var query = MailQuery()
         query.ids = try Parse.idRange(prefix)
         query.limit = limit
-        return try await mail(query, parameters: [.id: prefix, .limit: "\(limit)"])
+        return try await findMail(query, parameters: [.id: prefix, .limit: "\(limit)"])
     }
 
     /// - Parameter parameters: The same query as it is sent to peers.
-    package func mail(_ query: MailQuery, parameters: Query<MailParameter>) async throws(ServiceError)
+    package func findMail(_ query: MailQuery, parameters: Query<MailParameter>) async throws(ServiceError)
         -> FindAnswer
     {
         let history = try services.requireHistory()
@@ -66,11 +70,12 @@ package struct HistoryService: Sendable {
             reach == .cluster ? await services.otherNodes().filter { !unresponsiveNodes.contains($0.name) } : []
         async let responses = services.askPeers(
             Endpoints.findMail.query(parameters).request(), members, PeerTimeout.command)
-        let own = try await history.find(query).fromHistory()
-        let extent = try await history.extent().fromHistory()
+        let own = try await history.find(query).unwrapHistoryRead()
+        let extent = try await history.extent().unwrapHistoryRead()
         var answer = FindAnswer(
-            mail: own.rows.map { FindAnswer.Mail($0) }, since: extent.begin?.rfc3339, endedAt: own.endedAt?.rfc3339)
-        answer.damaged = FindAnswer.union([extent.damaged])
+            mail: own.rows.map { FindAnswer.Mail($0) }, since: extent.begin?.rfc3339,
+            endedAt: own.unsearchedBefore?.rfc3339)
+        answer.damaged = FindAnswer.mergedDates([extent.damaged])
         guard reach == .cluster else { return answer }
         var peers = await responses
         if query.addressPart != nil {
@@ -80,14 +85,15 @@ package struct HistoryService: Sendable {
         }
         for (_, other) in peers.decoded(as: FindAnswer.self) { answer.add(other) }
         answer.mail = FindAnswer.merged(answer.mail, limit: query.limit)
-        answer.silent = (peers.silent + unresponsiveNodes).sorted()
-        try await update(&answer, query, history, from: members.filter { !peers.silent.contains($0.name) })
+        answer.silent = (peers.unresponsiveNodes + unresponsiveNodes).sorted()
+        try await refreshUnfinishedRows(
+            &answer, query, history, from: members.filter { !peers.unresponsiveNodes.contains($0.name) })
         return answer
     }
 
     /// Fetches the newest state of unfinished rows. A node that was down when a message finished still reports it as unfinished,
     /// and the other nodes' newer rows may be missing from `answer` because they no longer match the query.
-    private func update(
+    private func refreshUnfinishedRows(
         _ answer: inout FindAnswer, _ query: MailQuery, _ history: HistoryFollower, from members: [Membership.Member]
     )
         async throws(ServiceError)
@@ -100,7 +106,7 @@ package struct HistoryService: Sendable {
             let some = rows[start...].prefix(Self.rowsPerRequest)
             // Nodes of 0.3.0 read `rows` only if `ids` is present.
             let ids = Set(some.map { $0.prefix(ULID.textSize) })
-            let peers = await services.gather(
+            let peers = await services.gatherFromPeers(
                 Endpoints.findMail.query(.ids, ids.joined(separator: ",")).query(.rows, some.joined(separator: ",")),
                 from: members, timeout: PeerTimeout.command)
             newest += peers.responses.flatMap(\.answer.accepted.mail)
@@ -115,9 +121,9 @@ package struct HistoryService: Sendable {
     private static let rowsPerRequest = 1000
 
     /// The id of the message in the history that has this prefix; nil if none has. Throws if several match.
-    package func finishedMessage(_ prefix: String) async throws(ServiceError) -> ULID? {
+    package func finishedMessageID(_ prefix: String) async throws(ServiceError) -> ULID? {
         guard services.history != nil else { return nil }
-        let ids = Set(try await mail(id: prefix, limit: 100).mail.map(\.id))
+        let ids = Set(try await findMail(id: prefix, limit: 100).mail.map(\.id))
         guard ids.count <= 1 else {
             throw ServiceError("\(prefix) matches several message ids; give more characters", .conflict)
         }
@@ -125,15 +131,15 @@ package struct HistoryService: Sendable {
     }
 
     /// The extent of this node's history. If a period is given, also how far the node has read each journal in it.
-    package func extentHere(since: WallTime?, until: WallTime?) async throws(ServiceError) -> HistoryAnswer {
+    package func localExtent(since: WallTime?, until: WallTime?) async throws(ServiceError) -> HistoryAnswer {
         var answer = HistoryAnswer(node: await services.state.facts().name, bytes: 0)
         guard let history = services.history else { return answer }
         if let since, let until {
-            answer.positions = try await history.positions(since: since, until: until).fromHistory()
+            answer.positions = try await history.positions(since: since, until: until).unwrapHistoryRead()
         }
-        let extent = try await history.extent().fromHistory()
+        let extent = try await history.extent().unwrapHistoryRead()
         (answer.since, answer.bytes) = (extent.begin?.rfc3339, extent.size.bytes)
-        answer.damaged = FindAnswer.union([extent.damaged])
+        answer.damaged = FindAnswer.mergedDates([extent.damaged])
         return answer
     }
 }
@@ -142,7 +148,7 @@ extension FindAnswer {
     /// Adds the result of another node or search. The rows then need `merged`.
     package mutating func add(_ other: FindAnswer) {
         mail += other.mail
-        damaged = FindAnswer.union([damaged, other.damaged])
+        damaged = FindAnswer.mergedDates([damaged, other.damaged])
         since = [since, other.since].compactMap(\.self).min()
         endedAt = [endedAt, other.endedAt].compactMap(\.self).max()
         silent = Set(silent + other.silent).sorted()
@@ -150,7 +156,7 @@ extension FindAnswer {
     }
 
     /// Merges lists of dates into one sorted list; nil if it is empty.
-    static func union(_ dates: [[String]?]) -> [String]? {
+    static func mergedDates(_ dates: [[String]?]) -> [String]? {
         let all = Set(dates.compactMap(\.self).joined())
         return all.isEmpty ? nil : all.sorted()
     }
@@ -168,7 +174,7 @@ extension FindAnswer {
             let isComplaint = known.complained || one.complained
             // A node that read the journal after its retirement lacks the subject.
             let subject = known.subject ?? one.subject
-            if one.recency > known.recency { known = one }
+            if one.recencySortKey > known.recencySortKey { known = one }
             (known.complained, known.subject) = (isComplaint, subject)
             latest[key] = known
         }

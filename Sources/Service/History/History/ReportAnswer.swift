@@ -25,7 +25,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         /// Nil unless some of the mail went through an upstream that reports deliveries.
         package var confirmation: Confirmation?
         /// The figures of the preceding period of the same length.
-        package var before: Before?
+        package var before: PreviousPeriod?
         /// Nil unless some of the mail was tracked.
         package var engagement: Engagement?
         package var rates: Rates?
@@ -43,7 +43,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
             package var unsubscribe: Double?
         }
 
-        package struct Before: Codable, Hashable, Sendable {
+        package struct PreviousPeriod: Codable, Hashable, Sendable {
             package var accepted: Int
             package var delivered: Int
             package var deferred: Int
@@ -108,17 +108,17 @@ extension ReportAnswer.Row {
         self.init(
             key: key, accepted: sums.accepted, delivered: sums.delivered, deferred: sums.deferred,
             bounced: sums.bounced, complained: sums.complained, suppressed: sums.suppressed, cancelled: sums.cancelled,
-            waiting: max(0, sums.accepted - sums.finished))
+            waiting: max(0, sums.accepted - sums.finishedCount))
         if sums.delays.count > 0 {
             p50Seconds = sums.delays.quantile(0.5).inSeconds
             p95Seconds = sums.delays.quantile(0.95).inSeconds
-            if isShared { delays = sums.delays.filled.flatMap { [UInt64($0.bucket), $0.count] } }
+            if isShared { delays = sums.delays.nonEmptyBuckets.flatMap { [UInt64($0.bucket), $0.count] } }
         }
-        describe(sums.noteCounts)
+        applyNoteCounts(sums.noteCounts)
         if isShared, !sums.noteCounts.isEmpty { noted = sums.noteCounts }
     }
 
-    private mutating func describe(_ counts: NoteCounts) {
+    private mutating func applyNoteCounts(_ counts: NoteCounts) {
         func share(_ count: Int, of base: Int) -> Double? { base > 0 ? min(1, Double(count) / Double(base)) : nil }
         resent = counts[.resent] > 0 ? counts[.resent] : nil
         uncertain = counts[.uncertain] > 0 ? counts[.uncertain] : nil
@@ -129,10 +129,12 @@ extension ReportAnswer.Row {
                 p50Seconds: times.count > 0 ? times.quantile(0.5).inSeconds : nil,
                 p95Seconds: times.count > 0 ? times.quantile(0.95).inSeconds : nil)
         }
-        if [.trackedForOpens, .trackedForClicks, .listed, .opened, .unsubscribed].contains(where: { counts[$0] > 0 }) {
+        if [.trackedForOpens, .trackedForClicks, .withUnsubscribeLink, .opened, .unsubscribed].contains(where: {
+            counts[$0] > 0
+        }) {
             engagement = .init(
                 trackedForOpens: counts[.trackedForOpens], trackedForClicks: counts[.trackedForClicks],
-                listed: counts[.listed],
+                listed: counts[.withUnsubscribeLink],
                 opened: counts[.opened], opens: counts[.opens], clicked: counts[.clicked], clicks: counts[.clicks],
                 unsubscribed: counts[.unsubscribed], openedByMachine: counts[.openedByMachine],
                 clickedByMachine: counts[.clickedByMachine])
@@ -142,7 +144,7 @@ extension ReportAnswer.Row {
             complaint: share(complained, of: delivered),
             open: share(counts[.openedWithPixel], of: counts[.trackedForOpens]),
             click: share(counts[.clicked], of: counts[.trackedForClicks]),
-            unsubscribe: share(counts[.unsubscribed], of: counts[.listed]))
+            unsubscribe: share(counts[.unsubscribed], of: counts[.withUnsubscribeLink]))
     }
 
     /// Counts resent recipients as failures, for a row that describes one upstream.

@@ -22,26 +22,26 @@ extension HistoryService {
     }
 
     package func totals(_ query: ReportQuery, compares: Bool = false) async throws(ServiceError) -> ReportAnswer {
-        if reach == .local { return try await reportHere(query) }
+        if reach == .local { return try await localReport(query) }
         var query = query
         let length = query.until - query.since
         let earliest = compares ? query.since + (Duration.zero - length) : query.since
-        let extents = await services.gather(
+        let extents = await services.gatherFromPeers(
             Endpoints.historyExtent.query(.since, earliest.rfc3339).query(.until, query.until.rfc3339),
             timeout: PeerTimeout.command)
         let others = extents.responses.map(\.answer)
-        let known = [try await extentHere(since: earliest, until: query.until)] + others
+        let known = [try await localExtent(since: earliest, until: query.until)] + others
         query.nodes = known.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
         if query.nodes.isEmpty { query.nodes = [known[0].node] }
-        query.counters = Self.countingNodes(known, query)
-        var answer = try await ask(query)
+        query.countingNodeBySegment = Self.countingNodes(known, query)
+        var answer = try await gatherReport(query)
         answer.remembered = known.compactMap(\.since).min()
-        answer.damaged = FindAnswer.union(known.map(\.damaged))
+        answer.damaged = FindAnswer.mergedDates(known.map(\.damaged))
         answer.silent = Array(Set(answer.silent + extents.silent)).sorted()
         guard compares else { return answer }
         (query.until, query.links) = (query.since, nil)
         query.since = query.since + (Duration.zero - length)
-        let before = try await ask(query)
+        let before = try await gatherReport(query)
         let earlier = Dictionary(uniqueKeysWithValues: before.rows.map { ($0.key, $0) })
         // Compare no rows if they are grouped by time, because the preceding period has different keys.
         for index in answer.rows.indices where query.by.interval == nil {
@@ -75,29 +75,29 @@ extension HistoryService {
     }
 
     /// Queries all nodes, and adds up their totals.
-    private func ask(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
+    private func gatherReport(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
         var sums = ReportSums()
         var silent: Set<String> = []
         // Split the query: a request between nodes is limited to 256 KiB, and each entry of `counters` takes up to 100 bytes.
-        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, to: &sums)) }
+        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await addClusterTotals(part, to: &sums)) }
         var answer = ReportAnswer(query, sums, isShared: false)
         answer.silent = silent.sorted()
         return answer
     }
 
     /// Adds every node's totals for the query to `sums`. Returns the nodes that did not respond.
-    private func add(
+    private func addClusterTotals(
         _ query: ReportQuery, to sums: inout ReportSums
     ) async throws(ServiceError) -> [String] {
-        let counters = query.counters.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
+        let counters = query.countingNodeBySegment.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
         let endpoint = Endpoints.report
             .query(.by, query.by.rawValue).query(.since, query.since.rfc3339).query(.until, query.until.rfc3339)
             .query(.nodes, query.nodes.joined(separator: ","))
             .query(.counters, counters.isEmpty ? nil : counters.joined(separator: ","))
             .query(.provider, query.provider).query(.upstream, query.upstream).query(.user, query.user)
             .query(.tag, query.tag).query(.links, query.links?.rawValue)
-        let own = try await reportHere(query)
-        let peers = await services.gather(endpoint, timeout: PeerTimeout.command)
+        let own = try await localReport(query)
+        let peers = await services.gatherFromPeers(endpoint, timeout: PeerTimeout.command)
         let all = [own] + peers.responses.map(\.answer.accepted)
         for answer in all {
             var part = ReportSums()
@@ -111,7 +111,7 @@ extension HistoryService {
             }
             for cause in answer.causes {
                 var found = Sums()
-                (found.deferred, found.bounced, found.example) = (cause.deferred, cause.bounced, cause.example)
+                (found.deferred, found.bounced, found.exampleReply) = (cause.deferred, cause.bounced, cause.example)
                 found.noteCounts[.resent] = cause.resent ?? 0
                 sums.causes[cause.cause, default: Sums()].add(found)
             }
@@ -119,11 +119,11 @@ extension HistoryService {
         return peers.silent
     }
 
-    private func reportHere(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
+    private func localReport(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
         let history = try services.requireHistory()
         var query = query
         query.reportingUpstreams = services.process.reportingUpstreams
-        return ReportAnswer(query, try await history.report(query).fromHistory(), isShared: true)
+        return ReportAnswer(query, try await history.report(query).unwrapHistoryRead(), isShared: true)
     }
 }
 
@@ -141,15 +141,15 @@ extension ReportAnswer {
         since = query.since.rfc3339
         until = query.until.rfc3339
         provider = query.provider
-        let groups = isShared ? sums.groups : ReportAnswer.balanced(sums.groups, query)
+        let groups = isShared ? sums.groups : ReportAnswer.redistributingAcceptedCounts(sums.groups, query)
         rows = groups.map { Row($0.key, $0.value, isShared: isShared) }
         if query.by.interval != nil {
             rows.sort { $0.key < $1.key }
         } else {
-            rows.sort { ($0.size, $1.key) > ($1.size, $0.key) }
+            rows.sort { ($0.recipientCount, $1.key) > ($1.recipientCount, $0.key) }
         }
         var all = sums.total ?? sums.groups.values.reduce(into: Sums()) { $0.add($1) }
-        all.accepted = max(all.accepted, all.finished)
+        all.accepted = max(all.accepted, all.finishedCount)
         total = Row("", all, isShared: isShared)
         if query.upstream != nil { total.countResendsAsFailures() }
         for index in rows.indices where query.by == .upstream || query.upstream != nil {
@@ -161,7 +161,8 @@ extension ReportAnswer {
         causes = sums.causes.map {
             Cause(
                 cause: $0.key, deferred: $0.value.deferred, bounced: $0.value.bounced,
-                resent: $0.value.noteCounts[.resent] > 0 ? $0.value.noteCounts[.resent] : nil, example: $0.value.example
+                resent: $0.value.noteCounts[.resent] > 0 ? $0.value.noteCounts[.resent] : nil,
+                example: $0.value.exampleReply
             )
         }
         func size(_ cause: Cause) -> Int { cause.deferred + cause.bounced + (cause.resent ?? 0) }
@@ -171,11 +172,12 @@ extension ReportAnswer {
 
     /// Accepted recipients are counted under the empty key, because they have no upstream or cause yet. This function moves those
     /// counts to the groups that have the recipients' results, so that each row adds up.
-    private static func balanced(_ counted: [String: Sums], _ query: ReportQuery) -> [String: Sums] {
+    private static func redistributingAcceptedCounts(_ counted: [String: Sums], _ query: ReportQuery) -> [String: Sums]
+    {
         var groups = counted
-        for (key, sums) in counted where sums.accepted < sums.finished {
-            groups[key]?.accepted = sums.finished
-            if query.by == .upstream { groups[""]?.accepted -= sums.finished - sums.accepted }
+        for (key, sums) in counted where sums.accepted < sums.finishedCount {
+            groups[key]?.accepted = sums.finishedCount
+            if query.by == .upstream { groups[""]?.accepted -= sums.finishedCount - sums.accepted }
         }
         // A report by cause omits mail that was neither rejected nor deferred.
         if query.by == .cause || query.by == .upstream && groups[""]?.accepted ?? 0 <= 0 { groups[""] = nil }
@@ -185,10 +187,10 @@ extension ReportAnswer {
 }
 
 extension ReportAnswer.Row {
-    fileprivate var size: Int { max(accepted, delivered + bounced + deferred) }
+    fileprivate var recipientCount: Int { max(accepted, delivered + bounced + deferred) }
 
     fileprivate mutating func compare(with row: ReportAnswer.Row?) {
-        before = Before(
+        before = PreviousPeriod(
             accepted: row?.accepted ?? 0, delivered: row?.delivered ?? 0, deferred: row?.deferred ?? 0,
             bounced: row?.bounced ?? 0)
     }

@@ -7,7 +7,7 @@ package enum SearchPlan {
     package typealias Stage = [Query<MailParameter>]
 
     /// An id begins with 10 characters of time, so a shorter prefix would match unrelated mail.
-    private static let shortestID = 10
+    private static let minimumIDPrefixLength = 10
     private static let maximumTextBytes = 500
 
     /// The stages in order: exact matches, then the partial ones that need a scan. The first stage with a result ends the search.
@@ -53,6 +53,6 @@ package enum SearchPlan {
     /// Baton's id or its prefix, alone or in the form `ID@host`.
     private static func messageID(in text: String) -> String? {
         if let local = text.split(atLast: "@")?.before { return ULID(text: local)?.description }
-        return text.utf8.count >= shortestID && ULID.range(prefix: text) != nil ? text : nil
+        return text.utf8.count >= minimumIDPrefixLength && ULID.range(prefix: text) != nil ? text : nil
     }
 }

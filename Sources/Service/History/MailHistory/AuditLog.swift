@@ -19,20 +19,20 @@ package struct AuditEntry: Codable, Hashable, Sendable {
     package var reason: String
 
     /// Longer texts are cut, so that an entry always fits into a request to another node.
-    package static let maximumText = 4096
+    package static let maximumTextBytes = 4096
 
     package init(
         id: ULID, by: String, from: String, node: String, action: String, subject: String, count: Int?, reason: String
     ) {
         self.id = id.description
         time = id.time.rfc3339
-        self.by = by.truncated(toBytes: AuditEntry.maximumText)
-        self.from = from.truncated(toBytes: AuditEntry.maximumText)
-        self.node = node.truncated(toBytes: AuditEntry.maximumText)
-        self.action = action.truncated(toBytes: AuditEntry.maximumText)
-        self.subject = subject.truncated(toBytes: AuditEntry.maximumText)
+        self.by = by.truncated(toBytes: AuditEntry.maximumTextBytes)
+        self.from = from.truncated(toBytes: AuditEntry.maximumTextBytes)
+        self.node = node.truncated(toBytes: AuditEntry.maximumTextBytes)
+        self.action = action.truncated(toBytes: AuditEntry.maximumTextBytes)
+        self.subject = subject.truncated(toBytes: AuditEntry.maximumTextBytes)
         self.count = count
-        self.reason = reason.truncated(toBytes: AuditEntry.maximumText)
+        self.reason = reason.truncated(toBytes: AuditEntry.maximumTextBytes)
     }
 }
 
@@ -67,7 +67,7 @@ package struct AuditLog: Sendable {
     package struct Query: Hashable, Sendable {
         package var since = WallTime(milliseconds: 0)
         /// Matches only entries with a lower id than this.
-        package var before: String?
+        package var beforeID: String?
         package var by: String?
         /// Matches a substring of the action, subject or reason, or a prefix of an affected message's id.
         package var text: String?
@@ -76,17 +76,17 @@ package struct AuditLog: Sendable {
 
         /// `text` normalized to a prefix of a stored message id, or nil if it cannot be one. It may be in lower case or a UUID.
         var idPrefix: String? {
-            guard let text, text.utf8.count >= AuditLog.shortestID else { return nil }
+            guard let text, text.utf8.count >= AuditLog.minimumIDPrefixLength else { return nil }
             return ULID.range(prefix: text).map { String($0.lowerBound.description.prefix(text.utf8.count)) }
         }
     }
 
     static let lifetime = Duration.days(400)
     /// The minimum length of a message id prefix. A shorter text is more likely a word or a number.
-    private static let shortestID = 10
+    private static let minimumIDPrefixLength = 10
 
-    fileprivate static let actions = "actions"
-    fileprivate static let messages = "messages"
+    fileprivate static let actionCollection = "actions"
+    fileprivate static let messageListCollection = "messages"
 
     private let store: Store
 
@@ -99,14 +99,15 @@ package struct AuditLog: Sendable {
 
     /// Stores the entries and message lists, skipping those that are stored already.
     package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages]) async throws(DatabaseError) {
-        try await store.merge(entries.compactMap(\.stored) + lists.compactMap(\.stored))
+        try await store.merge(entries.compactMap(\.storeEntry) + lists.compactMap(\.storeEntry))
     }
 
     /// Returns message lists in key order, starting at `key` or the next higher key.
     package func lists(from key: String, limit: Int) async throws(DatabaseError) -> [AuditedMessages] {
         try await store.read { file throws(DatabaseError) in
-            try file.entries([key], in: AuditLog.messages)
-                + file.entries(in: AuditLog.messages, after: key, before: "~", descending: false, limit: limit)
+            try file.entries([key], in: AuditLog.messageListCollection)
+                + file.entries(
+                    in: AuditLog.messageListCollection, after: key, before: "~", descending: false, limit: limit)
         }.get().prefix(limit).map { entry in
             AuditedMessages(
                 entry: String(entry.key.prefix(ULID.textSize)),
@@ -117,17 +118,18 @@ package struct AuditLog: Sendable {
     /// Returns the matching entries, newest first.
     package func find(_ query: Query) async throws(DatabaseError) -> [AuditEntry] {
         let (first, text, prefix) = (AuditLog.firstKey(at: query.since), query.text?.lowercased(), query.idPrefix)
-        let listed = if let prefix { try await actions(listing: prefix, since: first) } else { Set<String>() }
+        let listed = if let prefix { try await entryIDs(listing: prefix, since: first) } else { Set<String>() }
         func matches(_ entry: AuditEntry) -> Bool {
             guard entry.by == query.by ?? entry.by else { return false }
             guard let text, !listed.contains(entry.id) else { return true }
             return "\(entry.action) \(entry.subject) \(entry.reason)".lowercased().contains(bytes: text)
                 || prefix.map { entry.subject.contains(bytes: $0) } ?? false
         }
-        var (found, next) = ([AuditEntry](), Optional(query.before ?? "~"))
+        var (found, next) = ([AuditEntry](), Optional(query.beforeID ?? "~"))
         while let before = next, found.count < query.limit {
             let page = try await store.read { file throws(DatabaseError) in
-                try file.entries(in: AuditLog.actions, after: first, before: before, descending: true, limit: 500)
+                try file.entries(
+                    in: AuditLog.actionCollection, after: first, before: before, descending: true, limit: 500)
             }.get()
             found += try page.map { entry throws(DatabaseError) in try AuditEntry(entry) }.filter(matches)
             next = page.last?.key
@@ -136,11 +138,12 @@ package struct AuditLog: Sendable {
     }
 
     /// The ids of the entries whose lists have a message id with this prefix.
-    private func actions(listing prefix: String, since first: String) async throws(DatabaseError) -> Set<String> {
+    private func entryIDs(listing prefix: String, since first: String) async throws(DatabaseError) -> Set<String> {
         var (found, next) = (Set<String>(), Optional(first))
         while let after = next {
             let page = try await store.read { file throws(DatabaseError) in
-                try file.entries(in: AuditLog.messages, after: after, before: "~", descending: false, limit: 20)
+                try file.entries(
+                    in: AuditLog.messageListCollection, after: after, before: "~", descending: false, limit: 20)
             }.get()
             for list in page where String(decoding: list.value, as: UTF8.self).contains(bytes: prefix) {
                 found.insert(String(list.key.prefix(ULID.textSize)))
@@ -153,10 +156,10 @@ package struct AuditLog: Sendable {
 
 extension AuditEntry {
     /// The entry in its stored form; nil if the id is malformed.
-    var stored: StoreEntry? {
+    var storeEntry: StoreEntry? {
         var writer = ByteWriter()
         for text in [by, from, node, action, subject, count.map(String.init) ?? "", reason] { writer.writeString(text) }
-        return StoreEntry(id, in: AuditLog.actions, writer.bytes, ofAction: id)
+        return StoreEntry(id, in: AuditLog.actionCollection, writer.bytes, ofAction: id)
     }
 
     fileprivate init(_ entry: StoreEntry) throws(DatabaseError) {
@@ -172,8 +175,8 @@ extension AuditEntry {
 }
 
 extension AuditedMessages {
-    var stored: StoreEntry? {
-        StoreEntry(key, in: AuditLog.messages, Array(ids.joined(separator: " ").utf8), ofAction: entry)
+    var storeEntry: StoreEntry? {
+        StoreEntry(key, in: AuditLog.messageListCollection, Array(ids.joined(separator: " ").utf8), ofAction: entry)
     }
 }
 

@@ -8,23 +8,23 @@ package struct CopyPlan: Hashable, Sendable {
         /// The node's segments, keyed by journal id.
         package var segments: [String: MailHistory.Position]
         /// The journals on the node's disk that it is still reading, with the frames read so far.
-        package var reading: [String: Int]
+        package var framesReadByJournal: [String: Int]
 
-        package init(node: String, segments: [String: MailHistory.Position], reading: [String: Int] = [:]) {
+        package init(node: String, segments: [String: MailHistory.Position], framesReadByJournal: [String: Int] = [:]) {
             self.node = node
             self.segments = segments
-            self.reading = reading
+            self.framesReadByJournal = framesReadByJournal
         }
     }
 
     /// The journals to copy, by the node that has them.
-    package private(set) var wanted: [String: [String]] = [:]
+    package private(set) var journalsToCopyBySource: [String: [String]] = [:]
     /// Whether every segment has enough complete copies.
-    package private(set) var isSettled = true
+    package private(set) var isFullyReplicated = true
     /// The highest note count of each segment whose copies have different note counts, by journal id.
-    package private(set) var notes: [String: Int] = [:]
+    package private(set) var highestNoteCounts: [String: Int] = [:]
 
-    /// - Parameter earlierNotes: `notes` of the previous plan. The event log delivers notes to each node with some delay, so
+    /// - Parameter earlierNotes: `highestNoteCounts` of the previous plan. The event log delivers notes to each node with some delay, so
     ///   missing notes make a copy incomplete only if it has fewer than the previous plan saw.
     package init(day: Int, me: String, inventories: [Inventory], copies: Int, earlierNotes: [String: Int] = [:]) {
         // Rank the nodes by a hash of the day, which spreads the days over the nodes.
@@ -34,28 +34,28 @@ package struct CopyPlan: Hashable, Sendable {
             let held = order.compactMap { one in one.segments[journal].map { (node: one.node, position: $0) } }
             guard var best = held.map(\.position).max(by: { $0.isBehind($1) }) else { continue }
             let counts = held.filter { !$0.position.isBehind(best) }.compactMap(\.position.notes)
-            if counts.min() != counts.max() { (notes[journal], isSettled) = (counts.max(), false) }
+            if counts.min() != counts.max() { (highestNoteCounts[journal], isFullyReplicated) = (counts.max(), false) }
             best.notes = min(counts.max() ?? 0, earlierNotes[journal] ?? 0)
             func isIncomplete(_ copy: MailHistory.Position) -> Bool { copy.isBehind(best) || copy.lacksNotes(of: best) }
             let complete = held.filter { !isIncomplete($0.position) }
                 .sorted { $0.position.notes ?? 0 > $1.position.notes ?? 0 }
             guard complete.count < copies else { continue }
-            isSettled = false
+            isFullyReplicated = false
             let lacking = order.filter { $0.segments[journal].map(isIncomplete) ?? true }
             // A node that is still reading the journal will complete the segment without a copy.
-            let idle = lacking.filter { $0.reading[journal] ?? .max >= best.frames }.map(\.node)
+            let idle = lacking.filter { $0.framesReadByJournal[journal] ?? .max >= best.frames }.map(\.node)
             let missing = copies - complete.count - (lacking.count - idle.count)
             let replicas = best.nodeNames
             let candidates = idle.filter(replicas.contains) + idle.filter { !replicas.contains($0) }
             guard candidates.prefix(max(0, missing)).contains(me) else { continue }
             let source = complete.first { $0.position.hasRows } ?? complete[0]
-            wanted[source.node, default: []].append(journal)
+            journalsToCopyBySource[source.node, default: []].append(journal)
         }
     }
 
     /// How many of the responding nodes should hold each segment. Each `unknown` node (down, or too old to report its segments) is
     /// assumed to hold one copy, so that restarting a node does not make the others copy all of its segments.
-    package static func copies(replicas: Int, responding: Int, unknown: Int) -> Int {
+    package static func requiredCopyCount(replicas: Int, responding: Int, unknown: Int) -> Int {
         min(replicas, responding, max(2, replicas - unknown))
     }
 }

@@ -2,16 +2,16 @@ internal import Synchronization
 
 /// Remembers a database's last failure for `baton status`.
 package final class DatabaseHealth: Sendable {
-    private let last = Mutex<DatabaseError?>(nil)
+    private let lastFailure = Mutex<DatabaseError?>(nil)
 
     package init() {}
 
-    package var failure: DatabaseError? { last.withLock { $0 } }
+    package var failure: DatabaseError? { lastFailure.withLock { $0 } }
 
     /// Runs an operation and records its result. A damage error is never cleared here, since reads of intact pages still succeed.
     package func observe<Value>(_ work: () throws(DatabaseError) -> Value) -> Result<Value, DatabaseError> {
         let result = Result(catching: work)
-        last.withLock { last in
+        lastFailure.withLock { last in
             guard last?.isDamaged != true else { return }
             if case .failure(let error) = result { last = error } else { last = nil }
         }
@@ -19,5 +19,5 @@ package final class DatabaseHealth: Sendable {
     }
 
     /// Clears the failure after the damaged files were removed.
-    package func reset() { last.withLock { $0 = nil } }
+    package func reset() { lastFailure.withLock { $0 = nil } }
 }

@@ -9,16 +9,16 @@ final class DayFile {
     private final class JournalEntry {
         let key: Int64
         /// The number of the last frame that was read.
-        var frames: UInt64
+        var lastFrameNumber: UInt64
         /// The node that opened the journal, followed by the other replicas.
         var nodes: [String]
         var isChanged = false
         /// Totals that are not written yet.
         var sums: [SumKey: Sums] = [:]
 
-        init(key: Int64, frames: UInt64, nodes: [String]) {
+        init(key: Int64, lastFrameNumber: UInt64, nodes: [String]) {
             self.key = key
-            self.frames = frames
+            self.lastFrameNumber = lastFrameNumber
             self.nodes = nodes
         }
     }
@@ -35,7 +35,7 @@ final class DayFile {
 
     let day: Int
     private let database: Database
-    private let select: Database.Statement
+    private let selectRowStatement: Database.Statement
     private var writer: RowWriter
     private var notes: NoteWriter
     private var journals: [JournalID: JournalEntry] = [:]
@@ -46,11 +46,11 @@ final class DayFile {
     /// Reads and writes share one transaction, because each separate query would lock the file again.
     private var isInTransaction = false
     /// The number of consecutive commits that had no change for this file.
-    private(set) var idleCommits = 0
+    private(set) var idleCommitCount = 0
 
     private var rows: [RowID: Entry] = [:]
     /// The rows that are not written yet.
-    private var changed: [(key: Int64, entry: Entry)] = []
+    private var unwrittenRows: [(key: Int64, entry: Entry)] = []
 
     static func name(of day: Int) -> String { "mail-\(MailHistory.date(of: day)).db" }
 
@@ -60,7 +60,7 @@ final class DayFile {
     init(_ path: String, day: Int, _ classifier: RowClassifier) throws(DatabaseError) {
         self.day = day
         database = try Database(path, .create)
-        database.keepMemory()
+        database.enableLookasideMemory()
         // Data lost in a power failure is read again from the journals. Index writes are scattered over many pages, so an 8 MiB
         // cache keeps them in memory, and the WAL is checkpointed 16 MiB at a time.
         try database.execute(
@@ -71,7 +71,7 @@ final class DayFile {
         try database.transaction { [database] () throws(DatabaseError) in
             try DayFile.createTables(in: database, withMessages: true)
         }
-        select = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
+        selectRowStatement = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
         writer = try RowWriter(database)
         notes = try NoteWriter(database, classifier)
         var newest: Int64?
@@ -86,7 +86,7 @@ final class DayFile {
         try database.execute(
             """
             ALTER TABLE mail ADD COLUMN queue_hash INTEGER;
-            CREATE INDEX by_queue_id ON mail (queue_hash) WHERE \(IndexedHashes.Column.queueID.isIndexed);
+            CREATE INDEX by_queue_id ON mail (queue_hash) WHERE \(IndexedHashes.Column.queueID.partialIndexCondition);
             """)
     }
 
@@ -124,7 +124,7 @@ final class DayFile {
             CREATE INDEX IF NOT EXISTS by_user ON mail (user) WHERE user IS NOT NULL;
             CREATE INDEX IF NOT EXISTS by_message_id ON mail (message_hash) WHERE message_hash IS NOT NULL;
             CREATE INDEX IF NOT EXISTS by_failure ON mail (state) WHERE state <> 1;
-            CREATE INDEX IF NOT EXISTS by_other_script ON mail (key) WHERE \(SubjectSearch.hasOtherScript);
+            CREATE INDEX IF NOT EXISTS by_other_script ON mail (key) WHERE \(SubjectSearch.hasUnindexedScriptSQL);
             CREATE TABLE IF NOT EXISTS complaint_marks (key INTEGER PRIMARY KEY, journal INTEGER NOT NULL);
             CREATE VIRTUAL TABLE IF NOT EXISTS subjects
                 USING fts5 (subject, content = 'mail', content_rowid = 'key', detail = 'none');
@@ -134,10 +134,10 @@ final class DayFile {
 
     /// Marks a frame as read and attributes the following changes to its journal. Returns false if it was read before.
     func begin(frame number: UInt64, of id: JournalID, nodes: [String]) throws(DatabaseError) -> Bool {
-        try enter(id)
+        try selectJournal(id)
         guard let entry = currentJournal?.entry else { return false }
-        guard number > entry.frames else { return false }
-        entry.frames = number
+        guard number > entry.lastFrameNumber else { return false }
+        entry.lastFrameNumber = number
         entry.isChanged = true
         if entry.nodes.isEmpty { entry.nodes = nodes }
         return true
@@ -148,7 +148,7 @@ final class DayFile {
         isInTransaction = true
     }
 
-    private func enter(_ journal: JournalID) throws(DatabaseError) {
+    private func selectJournal(_ journal: JournalID) throws(DatabaseError) {
         if !isInTransaction { try beginTransaction() }
         if currentJournal?.id != journal { currentJournal = (journal, try entry(of: journal)) }
     }
@@ -165,12 +165,12 @@ final class DayFile {
         let id = Database.Value.blob(journal.ulid.bytes)
         try database.run("SELECT key, frames, nodes FROM journals WHERE id = ?", [id]) { row in
             found = JournalEntry(
-                key: row.integer(0), frames: UInt64(row.integer(1)),
+                key: row.integer(0), lastFrameNumber: UInt64(row.integer(1)),
                 nodes: row.text(2).split(separator: " ").map(String.init))
         }
         if let found { return found }
         try database.run("INSERT INTO journals (id, frames, nodes) VALUES (?, 0, '')", [id])
-        return JournalEntry(key: database.lastKey, frames: 0, nodes: [])
+        return JournalEntry(key: database.lastInsertedRowID, lastFrameNumber: 0, nodes: [])
     }
 
     // MARK: Rows
@@ -182,8 +182,8 @@ final class DayFile {
         for place in 0..<RowKey.collisionSlots {
             var found: MailRow?
             var isOther = false
-            select.bind(1, .integer(RowKey(id, recipient, place: place).value))
-            try database.run(select) { row in
+            selectRowStatement.bind(1, .integer(RowKey(id, recipient, place: place).value))
+            try database.run(selectRowStatement) { row in
                 isOther = row.blob(0) != id.ulid.bytes
                 if !isOther { found = MailRow(row, recipient: recipient) }
             }
@@ -201,7 +201,7 @@ final class DayFile {
     func add(_ row: MailRow) { markChanged(of: cache(row, isNew: true)) }
 
     /// Changes a row if it exists. `body` returns whether the row must be written.
-    func change(_ id: MessageID, _ recipient: UInt32, _ body: (inout MailRow) -> Bool) throws(DatabaseError) {
+    func updateRow(_ id: MessageID, _ recipient: UInt32, _ body: (inout MailRow) -> Bool) throws(DatabaseError) {
         var entry = rows[RowID(id: id, recipient: recipient)]
         if entry == nil, let stored = try row(id, recipient) { entry = cache(stored, isNew: false) }
         if let entry, body(&entry.row) { markChanged(of: entry) }
@@ -211,16 +211,18 @@ final class DayFile {
     ///
     /// - Parameter complaint: The segment with a complaint about the row.
     func merge(_ copy: MailRow, journal: JournalID, complaint: JournalID?) throws(DatabaseError) {
-        try enter(journal)
-        if try row(copy.id, copy.recipient) == nil {
+        try selectJournal(journal)
+        if try row(copy.id, copy.recipientIndex) == nil {
             add(copy)
         } else if journal != complaint {
-            try change(copy.id, copy.recipient) { row in
-                guard (copy.changed, copy.tries) >= (row.changed, row.tries),
+            try updateRow(copy.id, copy.recipientIndex) { row in
+                guard (copy.changedAt, copy.tries) >= (row.changedAt, row.tries),
                     copy.state.isFinal || !row.state.isFinal
-                        || row.state == .cancelled || row.state == .delivered && copy.changed > row.changed
+                        || row.state == .cancelled || row.state == .delivered && copy.changedAt > row.changedAt
                 else { return false }
-                (row.state, row.upstream, row.changed, row.code) = (copy.state, copy.upstream, copy.changed, copy.code)
+                (row.state, row.upstream, row.changedAt, row.code) = (
+                    copy.state, copy.upstream, copy.changedAt, copy.code
+                )
                 (row.reply, row.tries, row.wasDeferred) = (row.isErased ? "" : copy.reply, copy.tries, copy.wasDeferred)
                 return true
             }
@@ -228,13 +230,13 @@ final class DayFile {
         guard let complaint else { return }
         // Commit first, because the row's key is known only once the row is written.
         try commit()
-        try enter(complaint)
+        try selectJournal(complaint)
         for place in 0..<RowKey.collisionSlots {
             try database.run(
                 "INSERT OR REPLACE INTO complaint_marks SELECT key, ? FROM mail WHERE key = ? AND id = ?",
                 [
                     .integer(try entry(of: complaint).key),
-                    .integer(RowKey(copy.id, copy.recipient, place: place).value),
+                    .integer(RowKey(copy.id, copy.recipientIndex, place: place).value),
                     .blob(copy.id.ulid.bytes),
                 ])
         }
@@ -242,7 +244,7 @@ final class DayFile {
 
     private func cache(_ row: MailRow, isNew: Bool) -> Entry {
         let entry = Entry(row, isNew: isNew)
-        rows[RowID(id: row.id, recipient: row.recipient)] = entry
+        rows[RowID(id: row.id, recipient: row.recipientIndex)] = entry
         return entry
     }
 
@@ -250,15 +252,15 @@ final class DayFile {
         entry.journal = currentJournal?.entry.key ?? 0
         guard !entry.isChanged else { return }
         entry.isChanged = true
-        changed.append((RowKey(entry.row.id, entry.row.recipient).value, entry))
+        unwrittenRows.append((RowKey(entry.row.id, entry.row.recipientIndex).value, entry))
     }
 
-    func count(_ key: SumKey, _ change: (inout Sums) -> Void) {
+    func updateSums(_ key: SumKey, _ change: (inout Sums) -> Void) {
         guard let journal = currentJournal?.entry else { preconditionFailure("counted before a frame began") }
         change(&journal.sums[key, default: Sums()])
     }
 
-    var pendingRows: Int { changed.count }
+    var pendingRowCount: Int { unwrittenRows.count }
 
     // MARK: Notes
 
@@ -268,7 +270,7 @@ final class DayFile {
     }
 
     /// Commits and syncs these notes, because unlike frames they are not read again after a power failure.
-    func store(_ added: [MailNote.Addressed]) throws(DatabaseError) {
+    func store(_ added: [MailNote.WithSubject]) throws(DatabaseError) {
         try commit()
         try database.execute("PRAGMA synchronous = FULL")
         for (subject, note) in added { try add(note, on: subject) }
@@ -277,7 +279,7 @@ final class DayFile {
     }
 
     /// Runs `work`, which calls `merge` with another node's rows, and commits the result.
-    func copy(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
+    func withCopyTransaction(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
         // A trimmed file may already have counted these rows before dropping them, so it takes the other node's totals instead.
         notes.updatesTotals = try !database.flags().contains(.trimmed)
         defer { notes.updatesTotals = true }
@@ -290,28 +292,31 @@ final class DayFile {
     /// Writes all pending changes atomically. After an error the file must be reopened.
     func commit() throws(DatabaseError) {
         guard isInTransaction else {
-            idleCommits += 1
+            idleCommitCount += 1
             return
         }
-        idleCommits = 0
+        idleCommitCount = 0
         // Write the rows in key order, which is their order in the file.
-        changed.sort { $0.key < $1.key }
-        let entries = changed.map(\.entry)
+        unwrittenRows.sort { $0.key < $1.key }
+        let entries = unwrittenRows.map(\.entry)
         try writer.write(entries)
-        try notes.recount(entries)
-        for (_, entry) in changed { (entry.isNew, entry.isChanged) = (false, false) }
-        if let last = changed.last { highestKey = max(highestKey, last.key) }
+        try notes.updateTotals(entries)
+        for (_, entry) in unwrittenRows { (entry.isNew, entry.isChanged) = (false, false) }
+        if let last = unwrittenRows.last { highestKey = max(highestKey, last.key) }
         for entry in journals.values where entry.isChanged {
             for (key, sums) in entry.sums { try database.add(sums, key, journal: entry.key) }
             entry.sums = [:]
             entry.isChanged = false
             try database.run(
                 "UPDATE journals SET frames = ?, nodes = ? WHERE key = ?",
-                [.integer(Int64(entry.frames)), .text(entry.nodes.joined(separator: " ")), .integer(entry.key)])
+                [
+                    .integer(Int64(entry.lastFrameNumber)), .text(entry.nodes.joined(separator: " ")),
+                    .integer(entry.key),
+                ])
         }
         try database.run("COMMIT")
         isInTransaction = false
-        changed = []
+        unwrittenRows = []
         evictFinishedRows()
     }
 
@@ -344,5 +349,5 @@ final class DayFile {
 }
 
 extension MailRow {
-    var hour: Int { Int(accepted.milliseconds / 3_600_000) }
+    var hour: Int { Int(acceptedAt.milliseconds / 3_600_000) }
 }

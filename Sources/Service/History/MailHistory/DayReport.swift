@@ -4,8 +4,8 @@ internal import Routing
 /// Counts this node's share of one day for a report.
 struct DayReport {
     /// The SQL expression for a clicked link: the full URL for a broadcast, otherwise only its origin (`MailNote.publicText`).
-    private static let publicLink = """
-        CASE WHEN \(MailNote.hasTag("GLOB 'broadcast-[0-7]*' AND length(words) = 36")) THEN words ELSE substr(words, 1,
+    private static let publicLinkSQL = """
+        CASE WHEN \(MailNote.hasTagSQL("GLOB 'broadcast-[0-7]*' AND length(words) = 36")) THEN words ELSE substr(words, 1,
             instr(words, '://') + 1 + instr(substr(replace(words, '?', '/') || '/', instr(words, '://') + 3), '/')) END
         """
 
@@ -13,9 +13,9 @@ struct DayReport {
     private let file: HistoryFile
     private let query: ReportQuery
     private let hasNotes: Bool
-    /// The origin node of each segment that this node counts, by journal key. Complaints are in `ownComplaints`.
+    /// The origin node of each segment that this node counts, by journal key. Complaints are in `countedComplaintSegments`.
     private var countedSegments: [Int64: String] = [:]
-    private var ownComplaints: [Int64: String]
+    private var countedComplaintSegments: [Int64: String]
 
     /// - Parameter me: This node's name. The node counts the segments that `query.counters` assigns to it, and each unassigned
     ///   segment for which it is the first replica among `query.nodes`.
@@ -25,21 +25,25 @@ struct DayReport {
         try database.run("BEGIN")
         hasNotes = try database.hasNotes()
         // Count this node's own complaints by default, because no peer has them until they are published.
-        ownComplaints = [MailHistory.ownComplaints: me]
+        countedComplaintSegments = [MailHistory.ownComplaintsSegmentKey: me]
         try database.run("SELECT key, nodes, id FROM journals") { row in
             let nodes = row.text(1).split(separator: " ").map(String.init)
-            let assigned = query.counters.isEmpty ? nil : query.counters["\(file.day).\(ULID(bytes: row.blob(2)))"]
+            let assigned =
+                query.countingNodeBySegment.isEmpty
+                ? nil : query.countingNodeBySegment["\(file.day).\(ULID(bytes: row.blob(2)))"]
             let counting = query.nodes.isEmpty ? me : assigned ?? nodes.first { query.nodes.contains($0) }
             let origin = counting == me ? nodes.first ?? "" : nil
-            if nodes.last == MailHistory.complaintsMark {
-                ownComplaints[row.integer(0)] = origin
+            if nodes.last == MailHistory.complaintsSegmentMarker {
+                countedComplaintSegments[row.integer(0)] = origin
             } else {
                 countedSegments[row.integer(0)] = origin
             }
         }
     }
 
-    private var isOwn: String { "journal IN (\(countedSegments.keys.map(String.init).joined(separator: ",")))" }
+    private var countedSegmentsSQL: String {
+        "journal IN (\(countedSegments.keys.map(String.init).joined(separator: ",")))"
+    }
 
     func sums() throws(DatabaseError) -> ReportSums {
         var report = query.usesTags ? ReportSums() : try totals()
@@ -65,7 +69,7 @@ struct DayReport {
                 }
                 let found = sums(row)
                 if !key.cause.isEmpty { report.causes[key.cause, default: Sums()].add(found) }
-                if !query.needsRows { report.groups[query.group(key, origin), default: Sums()].add(found) }
+                if !query.needsRows { report.groups[query.groupName(key, origin), default: Sums()].add(found) }
             }
         }
         try add("cause, journal, \(Sums.columns)", from: "sums", countedSegments) { row in
@@ -75,11 +79,13 @@ struct DayReport {
         }
         try add("cause, journal, counts, example", from: "note_sums", countedSegments) { row in
             var sums = Sums(NoteCounts(encoded: row.blob(6)))
-            sums.example = row.text(7)
+            sums.exampleReply = row.text(7)
             return sums
         }
-        for (table, journal) in [("complaints", "\(MailHistory.ownComplaints)"), ("complaint_copies", "journal")] {
-            try add("'', \(journal), count", from: table, ownComplaints) { row in
+        for (table, journal) in [
+            ("complaints", "\(MailHistory.ownComplaintsSegmentKey)"), ("complaint_copies", "journal"),
+        ] {
+            try add("'', \(journal), count", from: table, countedComplaintSegments) { row in
                 var sums = Sums()
                 sums.complained = Int(row.integer(6))
                 return sums
@@ -93,16 +99,16 @@ struct DayReport {
     /// Counts individual rows, for a grouping or a filter that the stored totals do not support.
     private func countRows(by grouping: ReportQuery.Grouping) throws(DatabaseError) -> [String: Sums] {
         let (condition, values) = try condition()
-        var isComplaint = ownComplaints[MailHistory.ownComplaints] != nil ? "is_complaint" : "0"
+        var isComplaint = countedComplaintSegments[MailHistory.ownComplaintsSegmentKey] != nil ? "is_complaint" : "0"
         if try database.has(table: "complaint_marks") {
-            let keys = ownComplaints.keys.map(String.init).joined(separator: ",")
+            let keys = countedComplaintSegments.keys.map(String.init).joined(separator: ",")
             isComplaint += " OR mail.key IN (SELECT key FROM complaint_marks WHERE journal IN (\(keys)))"
         }
         let (group, name) = expression(for: grouping)
         let source =
             (query.usesTags ? "noted CROSS JOIN mail" : hasNotes ? "mail LEFT JOIN noted" : "mail")
             + (hasNotes ? " ON row = mail.key" : "")
-            + (grouping == .tag ? " CROSS JOIN notes ON \(MailNote.tagOfRow)" : "")
+            + (grouping == .tag ? " CROSS JOIN notes ON \(MailNote.tagJoinSQL)" : "")
         var groups: [String: Sums] = [:]
         func add(_ sums: Sums, _ upstream: String, _ row: Database.Row) {
             guard sums != Sums(), query.upstream ?? upstream == upstream else { return }
@@ -110,7 +116,7 @@ struct DayReport {
         }
         try database.run(
             """
-            SELECT \(group), (SELECT text FROM names WHERE key = \(group)), state, \(isOwn), count(*), total(was_deferred),
+            SELECT \(group), (SELECT text FROM names WHERE key = \(group)), state, \(countedSegmentsSQL), count(*), total(was_deferred),
                 total(\(isComplaint)), (SELECT text FROM names WHERE key = upstream), \(hasNotes ? "contributions" : "NULL")
             FROM \(source) WHERE \(condition) GROUP BY 1, 3, 4, upstream, 9
             """, values
@@ -143,7 +149,8 @@ struct DayReport {
         let (delivered, parameters) = try self.condition(upstream: query.upstream)
         var names: [Int64: String] = [:]
         try database.run(
-            "SELECT \(group), delay FROM \(source) WHERE \(delivered) AND state = 1 AND \(isOwn)", parameters
+            "SELECT \(group), delay FROM \(source) WHERE \(delivered) AND state = 1 AND \(countedSegmentsSQL)",
+            parameters
         ) {
             let key = names[$0.integer(0)] ?? name($0)
             names[$0.integer(0)] = key
@@ -156,14 +163,14 @@ struct DayReport {
     private func expression(for grouping: ReportQuery.Grouping) -> (String, (Database.Row) -> String) {
         switch grouping {
         case .tag: return ("words", { $0.text(0) })
-        case .provider: return ("domain", { Providers.builtIn.name(Providers.builtIn.known($0.text(1))) })
+        case .provider: return ("domain", { Providers.builtIn.name(Providers.builtIn.peekProvider($0.text(1))) })
         case .domain, .sender: return (grouping.rawValue, { $0.text(1).isEmpty ? "<>" : $0.text(1) })
         case .user, .upstream: return (grouping.rawValue, { $0.text(1) })
         case .node, .cause: return ("NULL", { _ in "" })
         case .month, .day, .hour, .minute:
-            let (unit, start) = (grouping.resolution, MailHistory.start(of: file.day))
+            let (unit, start) = (grouping.resolutionMilliseconds, MailHistory.start(of: file.day))
             return (
-                "mail.key / \(RowKey.first(at: WallTime(milliseconds: unit)))",
+                "mail.key / \(RowKey.lowestKey(at: WallTime(milliseconds: unit)))",
                 { grouping.key(at: start + .milliseconds($0.integer(0) * unit)) }
             )
         }
@@ -175,9 +182,9 @@ struct DayReport {
         var links: [String: ReportSums.Clicks] = [:]
         try database.run(
             """
-            SELECT \(query.links == .whole ? "words" : DayReport.publicLink), count(DISTINCT row), count(*)
-            FROM noted CROSS JOIN mail ON row = mail.key CROSS JOIN notes ON \(MailNote.ofRow) AND kind = 'clicked'
-            WHERE is_clicked AND words <> '' AND \(isOwn) AND \(condition)
+            SELECT \(query.links == .whole ? "words" : DayReport.publicLinkSQL), count(DISTINCT row), count(*)
+            FROM noted CROSS JOIN mail ON row = mail.key CROSS JOIN notes ON \(MailNote.rowJoinSQL) AND kind = 'clicked'
+            WHERE is_clicked AND words <> '' AND \(countedSegmentsSQL) AND \(condition)
             GROUP BY 1 ORDER BY 2 DESC, 3 DESC, 1 LIMIT \(ReportSums.maximumLinks)
             """, values
         ) { links[$0.text(0)] = .init(recipients: Int($0.integer(1)), requests: Int($0.integer(2))) }
@@ -193,13 +200,13 @@ struct DayReport {
             values.append(value)
         }
         if query.usesTags { conditions.append("is_tagged") }
-        if let tag = query.tag { add(MailNote.hasTag("= ?"), .text(tag)) }
+        if let tag = query.tag { add(MailNote.hasTagSQL("= ?"), .text(tag)) }
         if let upstream { add("upstream = (SELECT key FROM names WHERE text = ?)", .text(upstream)) }
         if let user = query.user { add("user = (SELECT key FROM names WHERE text = ?)", .text(user)) }
         if let provider = query.provider {
             var domains: [String] = []
             try database.run("SELECT key, text FROM names WHERE NOT instr(text, '@')") { row in
-                if Providers.builtIn.name(Providers.builtIn.known(row.text(1))) == provider {
+                if Providers.builtIn.name(Providers.builtIn.peekProvider(row.text(1))) == provider {
                     domains.append(row.text(0))
                 }
             }
@@ -207,10 +214,10 @@ struct DayReport {
             add("+domain IN (SELECT value FROM json_each(?))", .text("[\(domains.joined(separator: ","))]"))
         }
         // Round the end up to a full hour, as the totals do, or to a full minute when grouping by minute.
-        let unit = query.by.resolution
+        let unit = query.by.resolutionMilliseconds
         let end = WallTime(milliseconds: (query.until.milliseconds - 1) / unit * unit + unit)
-        if RowKey.day(of: query.since) == file.day { add("mail.key >= ?", .integer(RowKey.first(at: query.since))) }
-        if RowKey.day(of: end) == file.day { add("mail.key < ?", .integer(RowKey.first(at: end))) }
+        if RowKey.day(of: query.since) == file.day { add("mail.key >= ?", .integer(RowKey.lowestKey(at: query.since))) }
+        if RowKey.day(of: end) == file.day { add("mail.key < ?", .integer(RowKey.lowestKey(at: end))) }
         return (conditions.joined(separator: " AND "), values)
     }
 }

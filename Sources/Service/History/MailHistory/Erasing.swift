@@ -82,8 +82,8 @@ private struct DayErasure {
         var found: [[UInt8]: WallTime] = [:]
         for query in queries {
             try database.run(query) { row in
-                for address in Erasures.candidates(in: row.text(0)) {
-                    if let time = erasures.time(of: address) { found[Array(address.lowercased().utf8)] = time }
+                for address in Erasures.addressCandidates(in: row.text(0)) {
+                    if let time = erasures.erasureTime(of: address) { found[Array(address.lowercased().utf8)] = time }
                 }
             }
         }
@@ -134,7 +134,7 @@ private struct DayErasure {
         let (local, domain) = address.split(atLast: "@") ?? (address, "")
         var isDue = "1"
         if let until, RowKey.day(of: until) == file.day {
-            isDue = "key < \(RowKey.first(at: until) + RowKey.first(at: WallTime(milliseconds: 1)))"
+            isDue = "key < \(RowKey.lowestKey(at: until) + RowKey.lowestKey(at: WallTime(milliseconds: 1)))"
         }
         let isOwn = """
             \(isDue) AND (sender = (SELECT key FROM names WHERE text = ?1)
@@ -143,14 +143,14 @@ private struct DayErasure {
         let values: [Database.Value] = [.text(address), .text(domain), .text(local)]
         if try database.hasNotes() { try eraseNotes(address, until: until, ofRows: isOwn, values) }
         try database.run("DELETE FROM mail WHERE state NOT IN (0, 2, 3) AND \(isOwn)", values)
-        var count = database.changes
+        var count = database.changedRowCount
         // Unfinished messages have yet to be counted, so their rows stay, without the address.
         try database.run(
             """
             UPDATE mail SET local = '\(Erasures.placeholder)', size = 0, message_id = NULL, message_hash = NULL,
                 subject = NULL, reply = NULL WHERE \(isOwn)
             """, values)
-        count += database.changes
+        count += database.changedRowCount
         // ?2 ("@domain") is tested before ?1 (the whole address): SQLite finds a literal "@" much faster than a character class.
         let quotes = ["reply", "subject", "message_id"].map { "\($0) GLOB ?2 AND \($0) GLOB ?1" }
         // Clear each hash together with the text that it was computed from.

@@ -29,18 +29,18 @@ package final class Erasures: Sendable {
         var entries: [String: Entry] = [:]
         var keys: Set<String> = []
         /// The hashes of erasures that may not have been applied to every history database yet.
-        var pending: Set<String> = []
+        var pendingHashes: Set<String> = []
         /// The hashes of erasures that may not have been applied to the other files in the data directory yet.
-        var unswept: Set<String> = []
-        var latest = Int64.min
+        var unsweptHashes: Set<String> = []
+        var latestErasureMilliseconds = Int64.min
         var isLoaded = false
 
         mutating func add(_ entry: Entry, isPending: Bool = true, isSwept: Bool = false) {
             entries[entry.hash] = entry
             keys.insert(entry.key)
-            latest = max(latest, entry.time)
-            if isPending { pending.insert(entry.hash) }
-            if !isSwept { unswept.insert(entry.hash) }
+            latestErasureMilliseconds = max(latestErasureMilliseconds, entry.time)
+            if isPending { pendingHashes.insert(entry.hash) }
+            if !isSwept { unsweptHashes.insert(entry.hash) }
         }
     }
 
@@ -51,15 +51,15 @@ package final class Erasures: Sendable {
     package static let marker = "<erased>"
 
     private let path: String
-    private let legacyKey: String
-    private let firstKey = hexadecimal(randomBytes(32))
+    private let legacyHashKey: String
+    private let initialHashKey = hexadecimal(randomBytes(32))
     private let state = Mutex(State())
     /// Held while the file is read or written, so that `state` is never locked during I/O.
     private let fileLock = Mutex(())
 
     init(path: String, cluster: String) {
         self.path = path
-        legacyKey = "history erasure \(cluster)"
+        legacyHashKey = "history erasure \(cluster)"
     }
 
     // MARK: Storage
@@ -83,7 +83,7 @@ package final class Erasures: Sendable {
                 ALTER TABLE erasures ADD COLUMN key TEXT NOT NULL DEFAULT '';
                 ALTER TABLE erasures ADD COLUMN is_swept INTEGER NOT NULL DEFAULT 0;
                 """)
-            try database.run("UPDATE erasures SET key = ?", [.text(legacyKey)])
+            try database.run("UPDATE erasures SET key = ?", [.text(legacyHashKey)])
         }
         return database
     }
@@ -105,7 +105,7 @@ package final class Erasures: Sendable {
         }
     }
 
-    /// Stores entries and returns whether any was new. New entries are pending until `finish`, and unswept until `markSwept`.
+    /// Stores entries and returns whether any was new. New entries are pending until `markPendingApplied`, and unswept until `markSwept`.
     @discardableResult
     package func add(_ entries: [Entry]) throws(DatabaseError) -> Bool {
         try load()
@@ -128,31 +128,33 @@ package final class Erasures: Sendable {
 
     // MARK: Progress
 
-    package var hasPending: Bool { state.withLock { !$0.pending.isEmpty } }
+    package var hasPending: Bool { state.withLock { !$0.pendingHashes.isEmpty } }
 
     /// Records that the pending erasures have been applied to every history database.
-    package func finish() throws(DatabaseError) {
+    package func markPendingApplied() throws(DatabaseError) {
         guard hasPending else { return }
         try fileLock.withLock { _ throws(DatabaseError) in
             try open().run("UPDATE erasures SET is_pending = 0 WHERE is_pending")
-            state.withLock { $0.pending = [] }
+            state.withLock { $0.pendingHashes = [] }
         }
     }
 
     /// The erasures that may not have been applied to the journals, the trace files, and the stores.
-    package var unswept: Set<Entry> { state.withLock { state in Set(state.unswept.compactMap { state.entries[$0] }) } }
+    package var unsweptEntries: Set<Entry> {
+        state.withLock { state in Set(state.unsweptHashes.compactMap { state.entries[$0] }) }
+    }
 
     /// Marks these erasures as swept. An address that was erased again in the meantime stays unswept.
     package func markSwept(_ entries: Set<Entry>) throws(DatabaseError) {
         try fileLock.withLock { _ throws(DatabaseError) in
-            let hashes = entries.intersection(unswept).map(\.hash)
+            let hashes = entries.intersection(unsweptEntries).map(\.hash)
             let database = try open()
             try database.transaction { () throws(DatabaseError) in
                 for hash in hashes {
                     try database.run("UPDATE erasures SET is_swept = 1 WHERE hash = ?", [.text(hash)])
                 }
             }
-            state.withLock { $0.unswept.subtract(hashes) }
+            state.withLock { $0.unsweptHashes.subtract(hashes) }
         }
     }
 
@@ -161,7 +163,8 @@ package final class Erasures: Sendable {
         guard let (hash, digits) = id.split(atLast: "-"), let time = Int64(digits) else { return nil }
         return state.withLock { state in
             guard let entry = state.entries[hash], entry.time >= time else { return .unknown }
-            return state.pending.contains(hash) ? .pending : state.unswept.contains(hash) ? .unswept : .complete
+            return state.pendingHashes.contains(hash)
+                ? .pending : state.unsweptHashes.contains(hash) ? .unswept : .complete
         }
     }
 
@@ -182,10 +185,10 @@ package final class Erasures: Sendable {
     // MARK: Matching
 
     /// The key for new entries. Call `load` first.
-    package var currentKey: String { state.withLock { $0.keys.min() } ?? firstKey }
+    package var currentHashKey: String { state.withLock { $0.keys.min() } ?? initialHashKey }
 
     package func entry(for address: String, at time: WallTime, key: String? = nil) -> Entry {
-        let key = key ?? currentKey
+        let key = key ?? currentHashKey
         return Entry(hash: Erasures.hash(canonicalAddress(address), key: key), time: time.milliseconds, key: key)
     }
 
@@ -194,7 +197,7 @@ package final class Erasures: Sendable {
     }
 
     /// The time of the latest erasure of this address; nil if it was never erased.
-    func time(of address: String) -> WallTime? {
+    func erasureTime(of address: String) -> WallTime? {
         guard address.contains(bytes: "@") else { return nil }
         // Older entries hashed the address as it was spelled.
         let spellings = spellings(of: address)
@@ -205,11 +208,11 @@ package final class Erasures: Sendable {
 
     /// Whether an erasure of this address applies to mail that was accepted at `time`.
     package func covers(_ address: String, at time: WallTime) -> Bool {
-        mayCover(time) && self.time(of: address).map { time <= $0 } ?? false
+        mayCover(time) && self.erasureTime(of: address).map { time <= $0 } ?? false
     }
 
     /// The strings to check for erasure: the whole text, and the words in it that look like addresses.
-    static func candidates(in text: String) -> [String] {
+    static func addressCandidates(in text: String) -> [String] {
         guard text.contains(bytes: "@") else { return [] }
         let words = text.utf8.split { $0 <= 0x20 || "<>()[],;:\"".utf8.contains($0) }.filter { $0.contains(0x40) }
         // These characters are valid in an address, but also separate it from a label or the rest of a URL.
@@ -221,18 +224,22 @@ package final class Erasures: Sendable {
     }
 
     /// Whether any erasure can affect mail accepted at this time. This check avoids hashing for new mail.
-    package func mayCover(_ time: WallTime) -> Bool { state.withLock { time.milliseconds <= $0.latest } }
+    package func mayCover(_ time: WallTime) -> Bool {
+        state.withLock { time.milliseconds <= $0.latestErasureMilliseconds }
+    }
 
     /// Whether `text` quotes an address whose erasure applies to mail that was accepted at `time`.
-    package func isQuoted(in text: String, at time: WallTime) -> Bool {
-        mayCover(time) && Erasures.candidates(in: text).contains { covers($0, at: time) }
+    package func hasErasedAddress(in text: String, at time: WallTime) -> Bool {
+        mayCover(time) && Erasures.addressCandidates(in: text).contains { covers($0, at: time) }
     }
 
     /// Returns the text, or an empty string if it quotes an erased address.
-    package func redacted(_ text: String, at time: WallTime) -> String { isQuoted(in: text, at: time) ? "" : text }
+    package func redacted(_ text: String, at time: WallTime) -> String {
+        hasErasedAddress(in: text, at: time) ? "" : text
+    }
 
     package func redacted(_ text: [UInt8], at time: WallTime) -> [UInt8] {
-        text.contains(0x40) && isQuoted(in: String(decoding: text, as: UTF8.self), at: time) ? [] : text
+        text.contains(0x40) && hasErasedAddress(in: String(decoding: text, as: UTF8.self), at: time) ? [] : text
     }
 
     /// Replaces the local part of an erased address with `marker`. The domain stays, because totals are kept by provider.
@@ -244,11 +251,11 @@ package final class Erasures: Sendable {
     }
 
     /// Whether `redacted(address:at:)` has replaced this address.
-    package static func isMarked(_ address: some Sequence<UInt8>) -> Bool { address.starts(with: marker.utf8) }
+    package static func hasErasureMarker(_ address: some Sequence<UInt8>) -> Bool { address.starts(with: marker.utf8) }
 
     /// Replaces a login name that is an erased address with a pseudonym, under which its totals are kept.
     func redacted(user: String, at time: WallTime) -> String {
-        guard mayCover(time), let erased = self.time(of: user), time <= erased else { return user }
+        guard mayCover(time), let erased = self.erasureTime(of: user), time <= erased else { return user }
         return Erasures.pseudonym(erased)
     }
 
@@ -256,13 +263,15 @@ package final class Erasures: Sendable {
 
     /// Redacts one row in the same way as `MailHistory.erase` redacts a file.
     func redact(_ row: inout MailRow) {
-        let time = row.accepted
-        let (isSenderMarked, isMarked) = (Erasures.isMarked(row.sender.utf8), Erasures.isMarked(row.local.utf8))
+        let time = row.acceptedAt
+        let (isSenderMarked, isMarked) = (
+            Erasures.hasErasureMarker(row.sender.utf8), Erasures.hasErasureMarker(row.localPart.utf8)
+        )
         guard isSenderMarked || isMarked || mayCover(time) else { return }
         let isSender = isSenderMarked || covers(row.sender, at: time)
         if isSender { row.sender = Erasures.placeholder }
         if isSender || isMarked || covers(row.address, at: time) {
-            (row.local, row.size, row.messageID, row.subject, row.reply) = (Erasures.placeholder, 0, "", "", "")
+            (row.localPart, row.size, row.messageID, row.subject, row.reply) = (Erasures.placeholder, 0, "", "", "")
         }
         row.user = redacted(user: row.user, at: time)
         row.messageID = redacted(row.messageID, at: time)
@@ -274,5 +283,5 @@ package final class Erasures: Sendable {
 extension MailRow {
     /// Whether the row's address was erased. Such a row stays until its outcome is counted. A size of 0 distinguishes the row from
     /// mail to a real address `erased@…`.
-    var isErased: Bool { size == 0 && local == Erasures.placeholder }
+    var isErased: Bool { size == 0 && localPart == Erasures.placeholder }
 }

@@ -33,21 +33,23 @@ package struct FrameRedaction {
             accept.recipients[index] = erasures.redacted(address: address, at: time)
             var options = accept.options.recipient(index)
             options.originalRecipient = erasures.redacted(options.originalRecipient, at: time)
-            if Erasures.isMarked(accept.recipients[index]) {
+            if Erasures.hasErasureMarker(accept.recipients[index]) {
                 erased.insert(UInt32(index))
                 options.originalRecipient = []
             }
             accept.options.set(options, of: index)
         }
         if !erased.isEmpty { erasedRecipients[accept.id] = erased }
-        let isSenderErased = accept.reversePath.map { Erasures.isMarked(erasures.redacted(address: $0, at: time)) }
+        let isSenderErased = accept.reversePath.map {
+            Erasures.hasErasureMarker(erasures.redacted(address: $0, at: time))
+        }
         if isSenderErased == true {
             (accept.reversePath, accept.clientAddress, accept.helo) = (Array(Erasures.marker.utf8), Erasures.marker, [])
         }
         let hasOthers = erased.count < accept.recipients.count
         if isSenderErased == true || !hasOthers {
-            (accept.headerFields, accept.fingerprint, accept.author) = ([], nil, 0)
-            accept.repeatedContent = 0
+            (accept.headerFields, accept.fingerprint, accept.authorHash) = ([], nil, 0)
+            accept.repeatedContentHash = 0
             accept.options.envelopeID = []
         }
         accept.messageIDField = hasOthers ? erasures.redacted(accept.messageIDField, at: time) : []
@@ -78,7 +80,7 @@ package struct FrameRedaction {
     private func redacted(_ original: CommandRecord) -> CommandRecord {
         var command = original
         command.reason = erasures.redacted(command.reason, at: command.message.ulid.time)
-        if erasures.isQuoted(in: command.by, at: command.message.ulid.time) { command.by = Erasures.marker }
+        if erasures.hasErasedAddress(in: command.by, at: command.message.ulid.time) { command.by = Erasures.marker }
         return command
     }
 }

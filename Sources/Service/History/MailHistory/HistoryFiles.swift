@@ -36,15 +36,15 @@ struct HistoryFile: Sendable {
     }
 
     var exists: Bool { access(path, F_OK) == 0 }
-    var size: UInt64 { parts.reduce(0) { $0 + UInt64($1.st_size) } }
+    var size: UInt64 { fileStats.reduce(0) { $0 + UInt64($1.st_size) } }
 
     /// The sizes and modification times of the file and its WAL, which change whenever the content does.
-    var stamp: String {
-        parts.map { "\($0.st_size):\($0.st_mtim.tv_sec).\($0.st_mtim.tv_nsec)" }.joined(separator: " ")
+    var changeStamp: String {
+        fileStats.map { "\($0.st_size):\($0.st_mtim.tv_sec).\($0.st_mtim.tv_nsec)" }.joined(separator: " ")
     }
 
     /// The status of the file and its WAL. An empty WAL is ignored, because readers create one.
-    private var parts: [stat] {
+    private var fileStats: [stat] {
         ["", "-wal"].compactMap { suffix in
             var status = stat()
             return stat(path + suffix, &status) == 0 && status.st_size > 0 ? status : nil
@@ -155,12 +155,12 @@ extension MailHistory {
     func unlessDamaged<Value>(
         _ file: HistoryFile, _ work: () throws(DatabaseError) -> Value?
     ) throws(DatabaseError) -> Value? {
-        guard !damaged.withLock({ $0.contains(file.name) }) else { return nil }
+        guard !damagedFileNames.withLock({ $0.contains(file.name) }) else { return nil }
         do throws(DatabaseError) {
             return try work()
         } catch {
             guard error.isDamaged else { throw error }
-            damaged.withLock { _ = $0.insert(file.name) }
+            damagedFileNames.withLock { _ = $0.insert(file.name) }
             return nil
         }
     }
@@ -170,7 +170,7 @@ extension MailHistory {
     enum KeptRows { case all, unfinished, none }
 
     /// Rows that later frames may change: waiting, deferred, held, and cancelled ones, which can be restored.
-    static let changeable = "state IN (0, 2, 3, 7)"
+    static let changeableRowsSQL = "state IN (0, 2, 3, 7)"
 
     /// Rebuilds a file with only its totals and the given rows, so no deleted data remains. Returns false if it is damaged.
     @discardableResult
@@ -208,7 +208,7 @@ extension MailHistory {
             let columns = try database.hasQueueHashes(in: "old") ? "*" : "*, NULL"
             try database.execute(
                 """
-                INSERT INTO main.mail SELECT \(columns) FROM old.mail NOT INDEXED WHERE \(rows == .all ? "1" : changeable);
+                INSERT INTO main.mail SELECT \(columns) FROM old.mail NOT INDEXED WHERE \(rows == .all ? "1" : changeableRowsSQL);
                 INSERT INTO main.names SELECT * FROM old.names WHERE key IN (\(used.joined(separator: " UNION ")));
                 INSERT INTO main.subjects (rowid, subject) SELECT key, subject FROM main.mail WHERE subject IS NOT NULL;
                 """)

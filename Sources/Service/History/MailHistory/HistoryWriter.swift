@@ -12,10 +12,10 @@ package final class HistoryWriter {
     /// How far a journal has been read.
     package struct Position: Hashable, Sendable {
         /// From a checkpoint on, a frame's number is its offset plus this constant, which exceeds any journal's frame count.
-        private static let firstOffsetNumber: UInt64 = 1 << 40
+        private static let offsetNumberingBase: UInt64 = 1 << 40
 
         /// The number of the last frame that was read (see `advance`).
-        package var frames: UInt64 = 0
+        package var lastFrameNumber: UInt64 = 0
         package var offset: UInt64 = 0
         package var epoch: UInt64 = 0
         /// The node that opened the journal, followed by the other replicas.
@@ -31,17 +31,17 @@ package final class HistoryWriter {
         /// running count that skips content-only frames, because a retired journal's trace file keeps neither those frames nor the
         /// offsets. After a checkpoint a copy may have gaps, which make counting impossible, so the offset is used instead.
         package mutating func advance(to frame: ScannedFrame) -> Bool {
-            let byOffset = Position.firstOffsetNumber + frame.offset
+            let byOffset = Position.offsetNumberingBase + frame.offset
             switch frame.record {
             case .body, .abort, .gap, .position, .cursor, .answered, .unknown: return false
             case .checkpoint:
-                frames = byOffset
+                lastFrameNumber = byOffset
                 return false
             case .open(let open):
                 nodes = [open.origin.node] + open.replicas.map(\.node).filter { $0 != open.origin.node }
             default: break
             }
-            frames = frames < Position.firstOffsetNumber ? frames + 1 : byOffset
+            lastFrameNumber = lastFrameNumber < Position.offsetNumberingBase ? lastFrameNumber + 1 : byOffset
             return true
         }
     }
@@ -49,25 +49,25 @@ package final class HistoryWriter {
     /// The database that stores the read position of each journal.
     static let fileName = "mail.db"
     /// The maximum number of day files that stay open.
-    private static let openDays = 16
+    private static let maximumOpenDayFiles = 16
     /// A day file is closed after this many commits without a change to it, which takes a few minutes.
-    private static let idleCommits = 300
+    private static let maximumIdleCommits = 300
 
     private let directory: String
     private let classifier: RowClassifier
     private let erasures: Erasures
-    private let positions: Database
-    private var days: [Int: DayFile] = [:]
+    private let positionDatabase: Database
+    private var openDayFiles: [Int: DayFile] = [:]
     /// The first day that is kept. Earlier days are deleted or about to be.
-    package var firstDay = 0
+    package var firstRetainedDay = 0
 
     package init(_ history: MailHistory, classifier: ReplyClassifier) throws(DatabaseError) {
         directory = history.directory
         erasures = history.erasures
         try erasures.load()
         self.classifier = RowClassifier(classifier)
-        positions = try Database("\(directory)/\(HistoryWriter.fileName)", .create)
-        try positions.execute(
+        positionDatabase = try Database("\(directory)/\(HistoryWriter.fileName)", .create)
+        try positionDatabase.execute(
             """
             PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
             CREATE TABLE IF NOT EXISTS journals (
@@ -81,10 +81,10 @@ package final class HistoryWriter {
 
     package func position(of journal: JournalID) throws(DatabaseError) -> Position {
         var position = Position()
-        try positions.run(
+        try positionDatabase.run(
             "SELECT frames, offset, epoch, nodes, is_done FROM journals WHERE id = ?", [.blob(journal.ulid.bytes)]
         ) { row in
-            position.frames = UInt64(row.integer(0))
+            position.lastFrameNumber = UInt64(row.integer(0))
             position.offset = UInt64(row.integer(1))
             position.epoch = UInt64(row.integer(2))
             position.nodes = row.text(3).split(separator: " ").map(String.init)
@@ -95,20 +95,23 @@ package final class HistoryWriter {
 
     /// Commits the day files, then the read positions. A crash in between is safe, because day files skip repeated frames.
     package func commit(_ read: [JournalID: Position]) throws(DatabaseError) {
-        for (number, day) in days {
+        for (number, day) in openDayFiles {
             try day.commit()
-            if day.idleCommits > HistoryWriter.idleCommits { days[number] = nil }
+            if day.idleCommitCount > HistoryWriter.maximumIdleCommits { openDayFiles[number] = nil }
         }
-        if days.count > HistoryWriter.openDays {
-            for old in days.keys.sorted().dropLast(HistoryWriter.openDays / 2) { days[old] = nil }
+        if openDayFiles.count > HistoryWriter.maximumOpenDayFiles {
+            for old in openDayFiles.keys.sorted().dropLast(HistoryWriter.maximumOpenDayFiles / 2) {
+                openDayFiles[old] = nil
+            }
         }
         guard !read.isEmpty else { return }
-        try positions.transaction { () throws(DatabaseError) in
+        try positionDatabase.transaction { () throws(DatabaseError) in
             for (journal, position) in read {
-                try positions.run(
+                try positionDatabase.run(
                     "INSERT OR REPLACE INTO journals VALUES (?, ?, ?, ?, ?, ?)",
                     [
-                        .blob(journal.ulid.bytes), .integer(Int64(position.frames)), .integer(Int64(position.offset)),
+                        .blob(journal.ulid.bytes), .integer(Int64(position.lastFrameNumber)),
+                        .integer(Int64(position.offset)),
                         .integer(Int64(position.epoch)), .text(position.nodes.joined(separator: " ")),
                         .integer(position.isDone ? 1 : 0),
                     ])
@@ -119,13 +122,13 @@ package final class HistoryWriter {
     /// Drops the positions of journals that are not on the disk any more.
     package func forget(journalsBut present: Set<JournalID>) throws(DatabaseError) {
         var gone: [[UInt8]] = []
-        try positions.run("SELECT id FROM journals") { row in
+        try positionDatabase.run("SELECT id FROM journals") { row in
             let id = row.blob(0)
             if !present.contains(JournalID(ULID(bytes: id))) { gone.append(id) }
         }
         guard !gone.isEmpty else { return }
-        try positions.transaction { () throws(DatabaseError) in
-            for id in gone { try positions.run("DELETE FROM journals WHERE id = ?", [.blob(id)]) }
+        try positionDatabase.transaction { () throws(DatabaseError) in
+            for id in gone { try positionDatabase.run("DELETE FROM journals WHERE id = ?", [.blob(id)]) }
         }
     }
 
@@ -152,48 +155,49 @@ package final class HistoryWriter {
     }
 
     /// Records the time from which the history is complete. Only the first call has an effect.
-    package func begin(at time: WallTime) throws(DatabaseError) {
-        try positions.run("INSERT OR IGNORE INTO facts VALUES ('since', ?)", [.integer(time.milliseconds)])
+    package func recordHistoryStart(at time: WallTime) throws(DatabaseError) {
+        try positionDatabase.run("INSERT OR IGNORE INTO facts VALUES ('since', ?)", [.integer(time.milliseconds)])
     }
 
-    package var pendingRows: Int { days.values.reduce(0) { $0 + $1.pendingRows } }
+    package var pendingRowCount: Int { openDayFiles.values.reduce(0) { $0 + $1.pendingRowCount } }
 
     /// Call this after `commit`, before other code changes the day's file.
-    package func close(day: Int) { days[day] = nil }
+    package func close(day: Int) { openDayFiles[day] = nil }
     /// Call this before other code writes to the day files.
-    package func closeDays() { days = [:] }
+    package func closeDays() { openDayFiles = [:] }
 
     // MARK: Frames
 
     /// - Parameter number: The frame number from `Position.advance`.
     /// - Parameter subject: Returns the subject of the message in an `accept` frame.
-    package func read(
+    package func applyFrame(
         _ frame: ScannedFrame, _ number: UInt64, of journal: JournalID, nodes: [String],
         subject: (ScannedFrame) -> String
     ) throws(DatabaseError) {
         switch frame.record {
         case .accept(let accept):
-            guard let day = try day(of: accept.id, number, journal, nodes) else { return }
+            guard let day = try dayFileForFrame(of: accept.id, number, journal, nodes) else { return }
             try applyAccept(accept, subject(frame), in: day)
         case .outcome(let outcome):
-            let day = try day(of: outcome.message, number, journal, nodes)
+            let day = try dayFileForFrame(of: outcome.message, number, journal, nodes)
             if let day { for result in outcome.results { try applyOutcome(result, outcome, in: day) } }
             guard let notice = outcome.notice else { return }
             // Around midnight, a bounce may belong to a later day than the original message.
             let isOther = RowKey.day(of: notice.id.ulid.time) != RowKey.day(of: outcome.message.ulid.time)
-            if let day = isOther ? try self.day(of: notice.id, number, journal, nodes) : day {
+            if let day = isOther ? try self.dayFileForFrame(of: notice.id, number, journal, nodes) : day {
                 try applyAccept(notice, "", in: day)
             }
         case .hold(let command):
-            try change(command, to: command.removal == nil ? .held : .cancelled, number, journal, nodes)
-        case .release(let command): try change(command, to: .waiting, number, journal, nodes)
-        case .cancel(let command): try change(command, to: .cancelled, number, journal, nodes)
+            try applyStateChange(
+                command, to: command.restorableUntil == nil ? .held : .cancelled, number, journal, nodes)
+        case .release(let command): try applyStateChange(command, to: .waiting, number, journal, nodes)
+        case .cancel(let command): try applyStateChange(command, to: .cancelled, number, journal, nodes)
         case .uncertain(let command):
-            if let day = try day(of: command.message, number, journal, nodes) {
+            if let day = try dayFileForFrame(of: command.message, number, journal, nodes) {
                 try applyUncertainMark(command, in: day)
             }
         case .resend(let command, let upstream):
-            if let day = try day(of: command.message, number, journal, nodes) {
+            if let day = try dayFileForFrame(of: command.message, number, journal, nodes) {
                 try applyResend(command, upstream, in: day)
             }
         default: break
@@ -201,7 +205,7 @@ package final class HistoryWriter {
     }
 
     /// The file for the message's day. Nil if the file has already read this frame or the day has expired.
-    private func day(
+    private func dayFileForFrame(
         of message: MessageID, _ number: UInt64, _ journal: JournalID, _ nodes: [String]
     ) throws(DatabaseError) -> DayFile? {
         let day = RowKey.day(of: message.ulid.time)
@@ -211,11 +215,11 @@ package final class HistoryWriter {
 
     /// Opens or creates a day's file. Returns nil if the day has expired.
     private func open(_ day: Int) throws(DatabaseError) -> DayFile? {
-        guard day >= firstDay else { return nil }
-        if let known = days[day] { return known }
+        guard day >= firstRetainedDay else { return nil }
+        if let known = openDayFiles[day] { return known }
         guard !HistoryFile(day: day, hasMessages: false, in: directory).exists else { return nil }
         let file = try DayFile("\(directory)/\(DayFile.name(of: day))", day: day, classifier)
-        days[day] = file
+        openDayFiles[day] = file
         return file
     }
 
@@ -225,25 +229,27 @@ package final class HistoryWriter {
         let sender = accept.reversePath.map { String(lowercasing: $0[...]).withoutInvisibles } ?? ""
         let messageID = String(decoding: accept.messageIDField.prefix(255), as: UTF8.self)
         // An archive copy belongs to no user, so that API keys do not see it.
-        let ownCount = accept.ownRecipientCount
+        let ownCount = accept.nonArchiveRecipientCount
         for (index, recipient) in accept.recipients.enumerated() {
             // A message that was moved out of a damaged journal was already counted under that journal.
             if try day.row(accept.id, UInt32(index)) != nil {
-                try day.change(accept.id, UInt32(index)) { _ in true }
+                try day.updateRow(accept.id, UInt32(index)) { _ in true }
                 continue
             }
             let at = recipient.lastIndex(of: 0x40) ?? recipient.endIndex
             var row = MailRow(
-                id: accept.id, recipient: UInt32(index), local: String(lowercasing: recipient[..<at]).withoutInvisibles,
+                id: accept.id, recipientIndex: UInt32(index),
+                localPart: String(lowercasing: recipient[..<at]).withoutInvisibles,
                 domain: String(lowercasing: recipient[at...].dropFirst()).withoutInvisibles, sender: sender,
                 user: index < ownCount ? accept.user : "", size: accept.size, messageID: messageID, subject: subject,
-                changed: accept.id.ulid.time,
-                isReport: accept.concerns != nil || accept.reversePath == nil && accept.clientAddress == "baton")
+                changedAt: accept.id.ulid.time,
+                isReport: accept.originalMessageID != nil
+                    || accept.reversePath == nil && accept.clientAddress == "baton")
             erasures.redact(&row)
             day.add(row)
             // A message that was queued from a backup is already counted in the totals that were restored with it.
-            if !row.isReport, accept.clientAddress != AcceptRecord.restoreClient {
-                day.count(classifier.key(of: row)) { $0.accepted += 1 }
+            if !row.isReport, accept.clientAddress != AcceptRecord.restoreClientAddress {
+                day.updateSums(classifier.key(of: row)) { $0.accepted += 1 }
             }
         }
     }
@@ -251,11 +257,11 @@ package final class HistoryWriter {
     private func applyOutcome(_ result: Journal.RecipientResult, _ outcome: OutcomeRecord, in day: DayFile)
         throws(DatabaseError)
     {
-        try day.change(outcome.message, result.recipient) { row in
+        try day.updateRow(outcome.message, result.recipient) { row in
             guard !row.state.isFinal else { return false }
             let isFirstDeferral = !row.wasDeferred
             row.upstream = outcome.upstream.isEmpty ? row.upstream : outcome.upstream
-            row.changed = max(outcome.time, row.accepted)
+            row.changedAt = max(outcome.time, row.acceptedAt)
             row.code = Int(result.code)
             row.tries = max(row.tries, result.tries)
             // An erased recipient gets no reply text, because replies quote the address.
@@ -273,8 +279,8 @@ package final class HistoryWriter {
                 row.state = result.isHeld ? .held : .deferred
                 row.wasDeferred = true
             }
-            row.reply = erasures.redacted(row.reply, at: row.accepted)
-            count(row, isFirstDeferral: isFirstDeferral, in: day)
+            row.reply = erasures.redacted(row.reply, at: row.acceptedAt)
+            addToTotals(row, isFirstDeferral: isFirstDeferral, in: day)
             return true
         }
     }
@@ -287,10 +293,10 @@ package final class HistoryWriter {
             guard let row = try day.row(command.message, recipient), !row.isErased else { continue }
             note.text = row.queueID ?? ""
             try day.add(note, on: row.noteSubject)
-            try day.change(command.message, recipient) { row in
+            try day.updateRow(command.message, recipient) { row in
                 guard row.state == .delivered, row.upstream == upstream else { return false }
                 (row.state, row.code, row.reply) = (.waiting, 0, "")
-                row.changed = max(command.time, row.changed)
+                row.changedAt = max(command.time, row.changedAt)
                 return true
             }
         }
@@ -312,22 +318,22 @@ package final class HistoryWriter {
         return Array(0..<count)
     }
 
-    private func change(
+    private func applyStateChange(
         _ command: CommandRecord, to state: MailRow.State, _ number: UInt64, _ journal: JournalID, _ nodes: [String]
     ) throws(DatabaseError) {
-        guard let day = try day(of: command.message, number, journal, nodes) else { return }
+        guard let day = try dayFileForFrame(of: command.message, number, journal, nodes) else { return }
         for recipient in try recipients(of: command, in: day) {
-            try day.change(command.message, recipient) { row in
+            try day.updateRow(command.message, recipient) { row in
                 let isRestored = row.state == .cancelled && (state == .waiting || state == .held)
                 guard !row.state.isFinal || isRestored else { return false }
-                if isRestored { leaveDestinationWindow(row, in: day) }
+                if isRestored { subtractCancellation(row, in: day) }
                 row.state = state == .waiting && row.wasDeferred ? .deferred : state
-                row.changed = max(command.time, row.accepted)
+                row.changedAt = max(command.time, row.acceptedAt)
                 if state != .waiting {
                     row.setOperatorComment(by: command.by, reason: command.reason)
                 }
-                row.reply = erasures.redacted(row.reply, at: row.accepted)
-                if state == .cancelled { count(row, isFirstDeferral: false, in: day) }
+                row.reply = erasures.redacted(row.reply, at: row.acceptedAt)
+                if state == .cancelled { addToTotals(row, isFirstDeferral: false, in: day) }
                 return true
             }
         }
@@ -335,12 +341,12 @@ package final class HistoryWriter {
 
     // MARK: Counting
 
-    private func count(_ row: MailRow, isFirstDeferral: Bool, in day: DayFile) {
+    private func addToTotals(_ row: MailRow, isFirstDeferral: Bool, in day: DayFile) {
         guard !row.isReport else { return }
         var key = classifier.key(of: row)
         key.upstream = row.upstream
         if row.state != .delivered, row.state != .cancelled, row.state != .suppressed { key.cause = cause(row) }
-        day.count(key) { sums in
+        day.updateSums(key) { sums in
             switch row.state {
             case .delivered:
                 sums.delivered += 1
@@ -351,16 +357,16 @@ package final class HistoryWriter {
             case .cancelled: sums.cancelled += 1
             case .waiting: break
             }
-            if !key.cause.isEmpty { sums.example = (row.code == 0 ? "" : "\(row.code) ") + row.reply }
+            if !key.cause.isEmpty { sums.exampleReply = (row.code == 0 ? "" : "\(row.code) ") + row.reply }
         }
     }
 
     /// Reverses the count of a cancellation when the message is restored.
-    private func leaveDestinationWindow(_ row: MailRow, in day: DayFile) {
+    private func subtractCancellation(_ row: MailRow, in day: DayFile) {
         guard !row.isReport else { return }
         var key = classifier.key(of: row)
         key.upstream = row.upstream
-        day.count(key) { $0.cancelled -= 1 }
+        day.updateSums(key) { $0.cancelled -= 1 }
     }
 
     private func cause(_ row: MailRow) -> String {
@@ -371,7 +377,7 @@ package final class HistoryWriter {
     // MARK: Notes and copies
 
     /// Stores notes durably, except those that concern expired days or erased recipients.
-    package func store(_ notes: [MailNote.Addressed]) throws(DatabaseError) {
+    package func store(_ notes: [MailNote.WithSubject]) throws(DatabaseError) {
         let kept = notes.compactMap { subject, note in erasures.redacted(note, on: subject).map { (subject, $0) } }
         for (day, notes) in Dictionary(grouping: kept, by: { RowKey.day(of: $0.0.message.ulid.time) }) {
             try write(to: day) { file throws(DatabaseError) in try file.store(notes) }
@@ -384,7 +390,7 @@ package final class HistoryWriter {
             try work(file)
         } catch {
             // Closing the file rolls its transaction back.
-            days[day] = nil
+            openDayFiles[day] = nil
             throw error
         }
     }
@@ -397,14 +403,14 @@ package final class HistoryWriter {
     /// Stores and commits rows from another node, with erased addresses redacted.
     package func store(_ page: SegmentRows, day: Int, withSubjects: Bool) throws(DatabaseError) {
         try write(to: day) { file throws(DatabaseError) in
-            try file.copy { () throws(DatabaseError) in
+            try file.withCopyTransaction { () throws(DatabaseError) in
                 for copy in page.rows { try store(copy, in: file, withSubject: withSubjects) }
             }
         }
     }
 
     private func store(_ copy: SegmentRows.Row, in file: DayFile, withSubject: Bool) throws(DatabaseError) {
-        guard var row = copy.mailRow, RowKey.day(of: row.accepted) == file.day, let journal = ULID(text: copy.journal)
+        guard var row = copy.mailRow, RowKey.day(of: row.acceptedAt) == file.day, let journal = ULID(text: copy.journal)
         else { throw .malformed("the row of \(copy.id)") }
         if !withSubject { row.subject = "" }
         erasures.redact(&row)

@@ -12,7 +12,7 @@ struct IndexedHashes {
         case queueID = "queue_hash"
 
         /// The condition of the column's partial index, which a query has to repeat in order to use it.
-        var isIndexed: String { self == .messageID ? "message_hash IS NOT NULL" : "state = 1" }
+        var partialIndexCondition: String { self == .messageID ? "message_hash IS NOT NULL" : "state = 1" }
     }
 
     static let rowsPerPartition: Int64 = 1 << 15
@@ -23,30 +23,32 @@ struct IndexedHashes {
     init(_ column: Column, in database: Database) throws(DatabaseError) {
         let last = try IndexedHashes.lastPartition(column, database)
         let rows = try database.integer(
-            "SELECT count(*) FROM mail WHERE \(column.isIndexed) AND \(column.rawValue) > ?", [.integer(last << 32)])
+            "SELECT count(*) FROM mail WHERE \(column.partialIndexCondition) AND \(column.rawValue) > ?",
+            [.integer(last << 32)])
         count = last * IndexedHashes.rowsPerPartition + min(rows, IndexedHashes.rowsPerPartition)
     }
 
     /// Returns the hash for a new row.
     mutating func next(for text: String) -> Int64 {
         defer { count += 1 }
-        return IndexedHashes.value(text, in: count / IndexedHashes.rowsPerPartition)
+        return IndexedHashes.partitionedHash(text, in: count / IndexedHashes.rowsPerPartition)
     }
 
     /// A subquery for the keys of the rows that may have this text.
-    static func keys(of text: String, _ column: Column, in database: Database) throws(DatabaseError) -> String {
-        let hashes = (0...(try lastPartition(column, database))).map { String(value(text, in: $0)) }
+    static func rowKeysSQL(of text: String, _ column: Column, in database: Database) throws(DatabaseError) -> String {
+        let hashes = (0...(try lastPartition(column, database))).map { String(partitionedHash(text, in: $0)) }
         return
-            "SELECT key FROM mail WHERE \(column.isIndexed) AND \(column.rawValue) IN (\(hashes.joined(separator: ",")))"
+            "SELECT key FROM mail WHERE \(column.partialIndexCondition) AND \(column.rawValue) IN (\(hashes.joined(separator: ",")))"
     }
 
     private static func lastPartition(_ column: Column, _ database: Database) throws(DatabaseError) -> Int64 {
-        let highest = try database.integer("SELECT max(\(column.rawValue)) FROM mail WHERE \(column.isIndexed)")
+        let highest = try database.integer(
+            "SELECT max(\(column.rawValue)) FROM mail WHERE \(column.partialIndexCondition)")
         // Clamp the partition number to 16 bits. No real day needs more, but a damaged file may contain a larger value.
         return Int64(UInt16(clamping: highest >> 32))
     }
 
-    private static func value(_ text: String, in partition: Int64) -> Int64 {
+    private static func partitionedHash(_ text: String, in partition: Int64) -> Int64 {
         var (checksum, text) = (CRC32C(), text)
         text.withUTF8 { checksum.update(UnsafeRawBufferPointer($0).bytes) }
         return partition << 32 | Int64(checksum.value)

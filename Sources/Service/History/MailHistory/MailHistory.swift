@@ -17,7 +17,7 @@ package final class MailHistory: Sendable {
     /// Totals are kept for 13 months (in days), so that a month can be compared with the same month of the previous year.
     package static let totalsRetentionDays = 397
     /// The time limit of a search.
-    private static let timeout = Duration.seconds(5)
+    private static let searchTimeout = Duration.seconds(5)
 
     let directory: String
     let localNode: String
@@ -26,7 +26,7 @@ package final class MailHistory: Sendable {
     let fileLock = Mutex(())
     let noteReader = NoteReader()
     /// The names of damaged files that are not quarantined yet.
-    let damaged = Mutex<Set<String>>([])
+    let damagedFileNames = Mutex<Set<String>>([])
 
     /// - Parameter cluster: The cluster name, which is needed to read erasures that were stored without a key.
     package init(directory: String, node: String, cluster: String = "") {
@@ -36,12 +36,14 @@ package final class MailHistory: Sendable {
     }
 
     package static func day(of time: WallTime) -> Int { RowKey.day(of: time) }
-    package static func start(of day: Int) -> WallTime { WallTime(milliseconds: Int64(day) * RowKey.day) }
+    package static func start(of day: Int) -> WallTime {
+        WallTime(milliseconds: Int64(day) * RowKey.millisecondsPerDay)
+    }
     /// Formats a day number as a date, such as `2026-12-01`.
     package static func date(of day: Int) -> String { String(start(of: day).rfc3339.prefix(10)) }
 
     /// The start of the oldest day that has not been trimmed. If all have been, the start of the newest day that has messages.
-    package func begin() throws(DatabaseError) -> WallTime? {
+    package func earliestRetainedTime() throws(DatabaseError) -> WallTime? {
         let days = try files().filter(\.hasMessages).map(\.day)
         for day in days.reversed()
         where try read(
@@ -80,13 +82,13 @@ package final class MailHistory: Sendable {
             do throws(DatabaseError) {
                 let rows = try read(day) { file, database throws(DatabaseError) -> [MailRow] in
                     guard file.hasMessages else { return [] }
-                    database.limit(to: MailHistory.timeout - began.duration(to: .now))
+                    database.limitRunTime(to: MailHistory.searchTimeout - began.duration(to: .now))
                     return try DaySearch(day: day, database: database).find(query, limit: limit)
                 }
                 findings.rows += rows ?? []
             } catch {
                 guard error.isInterrupted else { throw error }
-                findings.endedAt = MailHistory.start(of: day + 1)
+                findings.unsearchedBefore = MailHistory.start(of: day + 1)
                 break
             }
             guard findings.rows.count < query.limit else { break }
@@ -100,11 +102,11 @@ package final class MailHistory: Sendable {
         for (day, ids) in Dictionary(grouping: ids, by: { RowKey.day(of: $0.time) }) {
             let rows = try read(day) { file, database throws(DatabaseError) -> [MailRow] in
                 guard file.hasMessages else { return [] }
-                database.limit(to: MailHistory.timeout)
+                database.limitRunTime(to: MailHistory.searchTimeout)
                 var rows: [MailRow] = []
                 for id in ids {
                     var query = MailQuery()
-                    (query.ids, query.recipients) = (id...id, recipients[id] ?? [])
+                    (query.ids, query.recipientIndices) = (id...id, recipients[id] ?? [])
                     rows += try DaySearch(day: day, database: database).find(query, limit: 10_000)
                 }
                 return rows
@@ -123,7 +125,7 @@ package final class MailHistory: Sendable {
             }
             guard !due.isEmpty else { continue }
             try read(day) { file, database throws(DatabaseError) in
-                database.limit(to: MailHistory.timeout)
+                database.limitRunTime(to: MailHistory.searchTimeout)
                 let search = DaySearch(day: day, database: database)
                 for index in due where file.hasMessages {
                     found[index] += try search.find(queries[index], limit: queries[index].limit)

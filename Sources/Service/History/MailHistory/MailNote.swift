@@ -15,7 +15,7 @@ package struct MailNote: Codable, Hashable, Sendable {
         case uncertain
         /// Stored once for the whole message, under the empty address.
         case tag
-        /// `text` lists the features that the recipient's message uses: `opens`, `clicks`, `list`, `tags`.
+        /// `text` lists the features that the recipient's message uses: `openCount`, `clicks`, `list`, `tags`.
         case tracked
 
         package var isReport: Bool { [.delivered, .deferred, .bounced, .complained].contains(self) }
@@ -34,7 +34,7 @@ package struct MailNote: Codable, Hashable, Sendable {
         fileprivate init(_ row: MailRow) { (message, address) = (row.id, row.address.lowercased()) }
     }
 
-    package typealias Addressed = (subject: Subject, note: MailNote)
+    package typealias WithSubject = (subject: Subject, note: MailNote)
 
     package var kind: Kind
     /// Distinguishes notes that have the same recipient, kind and upstream.
@@ -60,8 +60,8 @@ package struct MailNote: Codable, Hashable, Sendable {
         (self.kind, happened, self.heard) = (kind, time.milliseconds, (heard ?? time).milliseconds)
     }
 
-    package var time: WallTime { MailNote.time(happened) }
-    package var arrival: WallTime { MailNote.time(heard) }
+    package var time: WallTime { MailNote.clampedTime(happened) }
+    package var receivedAt: WallTime { MailNote.clampedTime(heard) }
     package var reply: String { (code == 0 ? "" : text.isEmpty ? "\(code)" : "\(code) ") + text }
 
     /// `text`, with a clicked link reduced to its origin, because the path or query can be a secret, as in `/reset/TOKEN`.
@@ -71,7 +71,7 @@ package struct MailNote: Codable, Hashable, Sendable {
     }
 
     /// Clamps the time, which may come from another node or a backup.
-    private static func time(_ milliseconds: Int64) -> WallTime {
+    private static func clampedTime(_ milliseconds: Int64) -> WallTime {
         WallTime(milliseconds: min(max(0, milliseconds), 1 << 42))
     }
 }
@@ -89,7 +89,7 @@ extension MailRow {
     /// The upstream's delivery report, unless a bounce was reported too: a mailbox provider can accept mail and bounce it later.
     package var confirmation: MailNote? { lateBounce == nil ? report(.delivered) : nil }
     /// The number of opens. A click counts as one open if none was recorded, since the reader may load no images.
-    package var opens: Int { max(notes(.opened).count, min(1, notes(.clicked).count)) }
+    package var openCount: Int { max(notes(.opened).count, min(1, notes(.clicked).count)) }
 
     var isTagged: Bool { notes(.tracked).contains { $0.text.contains(bytes: "tags") } }
     var noteSubject: MailNote.Subject { MailNote.Subject(self) }
@@ -98,18 +98,20 @@ extension MailRow {
 extension MailNote {
     static let columns = "kind, serial, via, happened, heard, status, words, host, source, node, is_superseded"
     /// The SQL condition that joins the table `notes` to the table `mail`.
-    static let ofRow = """
+    static let rowJoinSQL = """
         message = mail.id AND address = rtrim(mail.local || '@' || (SELECT text FROM names WHERE key = mail.domain), '@')
         """
 
-    static let tagOfRow = "message = mail.id AND address = '' AND kind = 'tag' AND words <> ''"
+    static let tagJoinSQL = "message = mail.id AND address = '' AND kind = 'tag' AND words <> ''"
 
-    static func hasTag(_ comparison: String) -> String {
-        "EXISTS (SELECT 1 FROM notes WHERE \(tagOfRow) AND words \(comparison))"
+    static func hasTagSQL(_ comparison: String) -> String {
+        "EXISTS (SELECT 1 FROM notes WHERE \(tagJoinSQL) AND words \(comparison))"
     }
 
     /// The SQL condition for rows that have a note with these properties.
-    static func exists(_ condition: String) -> String { "EXISTS (SELECT 1 FROM notes WHERE \(ofRow) AND \(condition))" }
+    static func existsSQL(_ condition: String) -> String {
+        "EXISTS (SELECT 1 FROM notes WHERE \(rowJoinSQL) AND \(condition))"
+    }
 
     var values: [Database.Value] {
         [
@@ -179,8 +181,8 @@ extension MailHistory {
     }
 
     /// The notes on all recipients of a message.
-    package func notes(on message: MessageID) throws(DatabaseError) -> [MailNote.Addressed] {
-        var found: [MailNote.Addressed] = []
+    package func notes(on message: MessageID) throws(DatabaseError) -> [MailNote.WithSubject] {
+        var found: [MailNote.WithSubject] = []
         try read(RowKey.day(of: message.ulid.time)) { _, database throws(DatabaseError) in
             guard try database.hasNotes() else { return }
             try database.run(
@@ -195,7 +197,7 @@ extension Erasures {
     /// Nil if the recipient was erased.
     func redacted(_ original: MailNote, on subject: MailNote.Subject) -> MailNote? {
         let time = subject.message.ulid.time
-        guard !Erasures.isMarked(redacted(address: Array(subject.address.utf8), at: time)) else { return nil }
+        guard !Erasures.hasErasureMarker(redacted(address: Array(subject.address.utf8), at: time)) else { return nil }
         var note = original
         note.text = redacted(note.text, at: time)
         return note

@@ -24,10 +24,10 @@ package struct MailQuery: Hashable, Sendable {
     package var isComplaint = false
     package var isUncertain = false
     /// Matches rows that took longer than this from acceptance to their current state.
-    package var laterThan: Duration?
+    package var minimumDelay: Duration?
     package var ids: ClosedRange<ULID>?
     /// Recipient indexes to match. `ids` must then contain a single message.
-    package var recipients: [UInt32] = []
+    package var recipientIndices: [UInt32] = []
     package var since = WallTime(milliseconds: 0)
     package var until = WallTime(milliseconds: .max)
     package var limit = 100
@@ -39,7 +39,7 @@ package struct MailQuery: Hashable, Sendable {
 package struct MailSearchResult: Hashable, Sendable {
     package var rows: [MailRow] = []
     /// Set if the search timed out. Mail older than this time was not searched.
-    package var endedAt: WallTime?
+    package var unsearchedBefore: WallTime?
 }
 
 /// Searches one day's file.
@@ -83,7 +83,8 @@ struct DaySearch {
                 add("local = ?", .text(local))
             } else if let (local, name) = to.split(atLast: "@") {
                 guard
-                    let domains = try keys(of: spellings(of: "@" + name).map { String($0.unicodeScalars.dropFirst()) })
+                    let domains = try nameKeysSQL(
+                        of: spellings(of: "@" + name).map { String($0.unicodeScalars.dropFirst()) })
                 else { return nil }
                 add("domain IN (\(domains))")
                 if local != local.withoutInvisibles {
@@ -94,7 +95,7 @@ struct DaySearch {
             } else {
                 add(
                     "(local LIKE ? ESCAPE '\\' OR domain IN (SELECT key FROM names WHERE text LIKE ? ESCAPE '\\'))",
-                    .text(pattern(to)), .text(pattern(to)))
+                    .text(likePattern(to)), .text(likePattern(to)))
             }
         }
         if let from = query.from?.lowercased() {
@@ -103,12 +104,12 @@ struct DaySearch {
                     "sender IN (SELECT key FROM names WHERE text LIKE ? ESCAPE '\\')",
                     .text(from.backslashEscaping("%_") + "%"))
             } else if from == "<>" || from.contains(bytes: "@"), !from.hasPrefix(bytes: "@") {
-                guard let senders = try keys(of: from == "<>" ? [""] : spellings(of: from)) else { return nil }
+                guard let senders = try nameKeysSQL(of: from == "<>" ? [""] : spellings(of: from)) else { return nil }
                 add("sender IN (\(senders))")
             } else {
                 let patterns =
                     from.hasPrefix(bytes: "@")
-                    ? spellings(of: from).map { "%" + $0.backslashEscaping("%_") } : [pattern(from)]
+                    ? spellings(of: from).map { "%" + $0.backslashEscaping("%_") } : [likePattern(from)]
                 let matches = patterns.map { _ in "text LIKE ? ESCAPE '\\'" }.joined(separator: " OR ")
                 add("sender IN (SELECT key FROM names WHERE \(matches))")
                 values += patterns.map(Database.Value.text)
@@ -119,28 +120,28 @@ struct DaySearch {
             let halves = part.split(atLast: "@")
             add(
                 "(sender IN \(names) OR local LIKE ? ESCAPE '\\' \(halves == nil ? "OR" : "AND") domain IN \(names))",
-                .text(pattern(part)),
-                .text(halves.map { "%" + $0.before.backslashEscaping("%_") } ?? pattern(part)),
-                .text(halves.map { $0.after.backslashEscaping("%_") + "%" } ?? pattern(part)))
+                .text(likePattern(part)),
+                .text(halves.map { "%" + $0.before.backslashEscaping("%_") } ?? likePattern(part)),
+                .text(halves.map { $0.after.backslashEscaping("%_") + "%" } ?? likePattern(part)))
         }
         if let user = query.user {
-            guard let key = try key(of: user) else { return nil }
+            guard let key = try nameKey(of: user) else { return nil }
             add("user = ?", .integer(key))
         }
         if let upstream = query.upstream {
-            guard let key = try key(of: upstream) else { return nil }
+            guard let key = try nameKey(of: upstream) else { return nil }
             add("upstream = ?", .integer(key))
         }
         if let messageID = query.messageID {
             let whole = messageID.hasPrefix(bytes: "<") ? messageID : "<\(messageID)>"
             add(
-                "key IN (\(try IndexedHashes.keys(of: whole, .messageID, in: database))) AND message_id = ?",
+                "key IN (\(try IndexedHashes.rowKeysSQL(of: whole, .messageID, in: database))) AND message_id = ?",
                 .text(whole))
         }
         if let id = query.queueID.map(MailRow.withoutBrackets) {
             if try database.hasQueueHashes() {
                 let unindexed = "SELECT key FROM mail WHERE state = 1 AND queue_hash IS NULL"
-                add("key IN (\(try IndexedHashes.keys(of: id, .queueID, in: database)) UNION ALL \(unindexed))")
+                add("key IN (\(try IndexedHashes.rowKeysSQL(of: id, .queueID, in: database)) UNION ALL \(unindexed))")
             }
             add("(instr(reply, ?) OR instr(message_id, ?))", .text(id), .text(id))
         }
@@ -151,14 +152,14 @@ struct DaySearch {
         }
         if let tag = query.tag {
             guard hasNotes else { return nil }
-            add("(SELECT is_tagged FROM noted WHERE row = key) AND " + MailNote.hasTag("= ?"), .text(tag))
+            add("(SELECT is_tagged FROM noted WHERE row = key) AND " + MailNote.hasTagSQL("= ?"), .text(tag))
         }
         if query.state != nil || query.reply != nil {
             let result = resultCondition(query, hasNotes: hasNotes)
             conditions.append(result.sql)
             values += result.values
         }
-        if let least = query.laterThan { add("delay > ?", .integer(least.milliseconds)) }
+        if let least = query.minimumDelay { add("delay > ?", .integer(least.milliseconds)) }
         if let subject = query.subject {
             guard let words = SubjectSearch.condition(subject) else { return nil }
             conditions.append(words.sql)
@@ -166,22 +167,22 @@ struct DaySearch {
         }
         if let ids = query.ids {
             add("id BETWEEN ? AND ?", .blob(ids.lowerBound.bytes), .blob(ids.upperBound.bytes))
-            let keys = query.recipients.flatMap { recipient in
+            let keys = query.recipientIndices.flatMap { recipient in
                 (0..<RowKey.collisionSlots).map { RowKey(MessageID(ids.lowerBound), recipient, place: $0).value }
             }
             if keys.isEmpty {
-                addTimes(from: ids.lowerBound.time, to: ids.upperBound.time, add)
+                addTimeConditions(from: ids.lowerBound.time, to: ids.upperBound.time, add)
             } else {
                 add("key IN (SELECT value FROM json_each(?))", .text("\(keys)"))
             }
         }
-        addTimes(from: query.since, to: query.until, add)
+        addTimeConditions(from: query.since, to: query.until, add)
         return (conditions, values)
     }
 
     /// The SQL condition on state and reply. A bounce reported after delivery overrides both.
     private func resultCondition(_ query: MailQuery, hasNotes: Bool) -> (sql: String, values: [Database.Value]) {
-        let values = query.reply.map { [Database.Value.text(pattern($0))] } ?? []
+        let values = query.reply.map { [Database.Value.text(likePattern($0))] } ?? []
         let matches = "LIKE ? ESCAPE '\\'"
         // `state <> 1` is the condition of the partial index `by_failure`, which SQLite uses only if it is repeated.
         var sql = query.state == .delivered ? "1" : "state <> 1"
@@ -191,35 +192,35 @@ struct DaySearch {
         guard hasNotes, [nil, .delivered, .bounced].contains(query.state) else { return (sql, values) }
         if query.state == .delivered { return ("\(sql) AND NOT EXISTS (\(late) AND row = key)", values) }
         if query.reply != nil {
-            let hasReply = MailNote.exists(
+            let hasReply = MailNote.existsSQL(
                 "kind = 'bounced' AND NOT is_superseded AND (status || ' ' || words) \(matches)")
             late = "SELECT row FROM noted CROSS JOIN mail ON row = key WHERE is_bounced AND \(hasReply)"
         }
         return ("key IN (SELECT key FROM mail WHERE \(sql) UNION ALL \(late))", values + values)
     }
 
-    private func addTimes(from start: WallTime, to end: WallTime, _ add: (String, Database.Value...) -> Void) {
-        if RowKey.day(of: start) == day { add("key >= ?", .integer(RowKey.first(at: start))) }
+    private func addTimeConditions(from start: WallTime, to end: WallTime, _ add: (String, Database.Value...) -> Void) {
+        if RowKey.day(of: start) == day { add("key >= ?", .integer(RowKey.lowestKey(at: start))) }
         if RowKey.day(of: end) == day {
-            add("key < ?", .integer(RowKey.first(at: end) + RowKey.first(at: WallTime(milliseconds: 1))))
+            add("key < ?", .integer(RowKey.lowestKey(at: end) + RowKey.lowestKey(at: WallTime(milliseconds: 1))))
         }
     }
 
-    private func key(of text: String) throws(DatabaseError) -> Int64? {
+    private func nameKey(of text: String) throws(DatabaseError) -> Int64? {
         var key: Int64?
         try database.run("SELECT key FROM names WHERE text = ?", [.text(text)]) { key = $0.integer(0) }
         return key
     }
 
     /// The keys of these names as a list for SQL's `IN`; nil if the file has none of them.
-    private func keys(of texts: [String]) throws(DatabaseError) -> String? {
+    private func nameKeysSQL(of texts: [String]) throws(DatabaseError) -> String? {
         var keys: [String] = []
-        for text in texts { if let key = try key(of: text) { keys.append(String(key)) } }
+        for text in texts { if let key = try nameKey(of: text) { keys.append(String(key)) } }
         return keys.isEmpty ? nil : keys.joined(separator: ",")
     }
 
     /// A `LIKE` pattern that matches the literal text anywhere.
-    private func pattern(_ text: String) -> String {
+    private func likePattern(_ text: String) -> String {
         "%" + text.backslashEscaping("%_") + "%"
     }
 }

@@ -9,7 +9,7 @@ package struct ReportQuery: Hashable, Sendable {
         package var needsRows: Bool { [.domain, .sender, .minute, .tag].contains(self) }
 
         /// The milliseconds to which a report's period is rounded.
-        package var resolution: Int64 { self == .minute ? 60_000 : 3_600_000 }
+        package var resolutionMilliseconds: Int64 { self == .minute ? 60_000 : 3_600_000 }
 
         /// For a time grouping, the length of its shortest interval.
         package var interval: Duration? {
@@ -33,7 +33,7 @@ package struct ReportQuery: Hashable, Sendable {
         }
     }
 
-    package enum Links: String, Hashable, Sendable {
+    package enum LinkDetail: String, Hashable, Sendable {
         case whole
         /// Links are reduced to their origin, except in broadcasts.
         case origins
@@ -47,7 +47,7 @@ package struct ReportQuery: Hashable, Sendable {
     package var user: String?
     package var tag: String?
     /// Nil if the most clicked links are not wanted.
-    package var links: Links?
+    package var links: LinkDetail?
     /// The upstreams that report deliveries.
     package var reportingUpstreams: Set<String> = []
     /// Whether intervals without mail get a row, too.
@@ -55,7 +55,7 @@ package struct ReportQuery: Hashable, Sendable {
     /// The nodes that are queried. Each journal is counted by only one of them: the journal's first replica that is in this list.
     package var nodes: [String] = []
     /// Overrides the counting node of a segment (keyed as in `MailHistory.positions`) when another replica has read further.
-    package var counters: [String: String] = [:]
+    package var countingNodeBySegment: [String: String] = [:]
 
     package init(since: WallTime, until: WallTime) {
         self.since = since
@@ -72,23 +72,23 @@ package struct ReportQuery: Hashable, Sendable {
         return Set((times + [until.milliseconds - 1]).map { by.key(at: WallTime(milliseconds: $0)) })
     }
 
-    /// The day number in a key of `counters`, which has the form `DAY.JOURNAL`.
+    /// The day number in a key of `countingNodeBySegment`, which has the form `DAY.JOURNAL`.
     package static func day(ofSegment key: String) -> Int { Int(key.prefix { $0 != "." }) ?? 0 }
 
     /// Splits the query at midnights, so that each part has at most `maximumCounters` counters, or those of a single day.
     package func split(maximumCounters: Int) -> [ReportQuery] {
         let days = RowKey.day(of: since)...RowKey.day(of: max(since, until + .milliseconds(-1)))
-        let byDay = Dictionary(grouping: counters) { ReportQuery.day(ofSegment: $0.key) }
+        let byDay = Dictionary(grouping: countingNodeBySegment) { ReportQuery.day(ofSegment: $0.key) }
         var parts: [ReportQuery] = []
         var part = self
-        part.counters = [:]
+        part.countingNodeBySegment = [:]
         for (day, added) in byDay.sorted(by: { $0.key < $1.key }) where days.contains(day) {
-            if !part.counters.isEmpty, part.counters.count + added.count > maximumCounters {
+            if !part.countingNodeBySegment.isEmpty, part.countingNodeBySegment.count + added.count > maximumCounters {
                 part.until = MailHistory.start(of: day)
                 parts.append(part)
-                (part.since, part.until, part.counters) = (part.until, until, [:])
+                (part.since, part.until, part.countingNodeBySegment) = (part.until, until, [:])
             }
-            for (segment, node) in added { part.counters[segment] = node }
+            for (segment, node) in added { part.countingNodeBySegment[segment] = node }
         }
         return parts + [part]
     }
@@ -133,7 +133,7 @@ extension ReportQuery {
         return true
     }
 
-    func group(_ key: SumKey, _ origin: String) -> String {
+    func groupName(_ key: SumKey, _ origin: String) -> String {
         switch by {
         case .provider: return key.provider
         case .upstream: return key.upstream

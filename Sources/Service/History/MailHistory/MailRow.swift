@@ -33,9 +33,9 @@ package struct MailRow: Hashable, Sendable {
 
     package var id: MessageID
     /// The recipient's index in the envelope.
-    package var recipient: UInt32
+    package var recipientIndex: UInt32
     /// The local part and domain of the recipient address, in lower case.
-    package var local: String
+    package var localPart: String
     package var domain: String
     /// The envelope sender in lower case; empty for the null sender.
     package var sender: String
@@ -49,7 +49,7 @@ package struct MailRow: Hashable, Sendable {
     /// The upstream of the last delivery attempt.
     package var upstream = ""
     /// The time of the last state change.
-    package var changed: WallTime
+    package var changedAt: WallTime
     package var code = 0
     /// The last reply, without its code.
     package var reply = ""
@@ -62,9 +62,9 @@ package struct MailRow: Hashable, Sendable {
     /// The recipient's notes, oldest first. The fields above come only from the journal, so `state` ignores late bounces.
     package var notes: [MailNote] = []
 
-    package var address: String { domain.isEmpty ? local : "\(local)@\(domain)" }
-    package var accepted: WallTime { id.ulid.time }
-    package var delay: Duration { changed - accepted }
+    package var address: String { domain.isEmpty ? localPart : "\(localPart)@\(domain)" }
+    package var acceptedAt: WallTime { id.ulid.time }
+    package var delay: Duration { changedAt - acceptedAt }
 
     /// The id under which the upstream accepted the message; nil unless it was delivered with one.
     package var queueID: String? {
@@ -89,28 +89,28 @@ struct RowKey: Hashable {
     static let collisionSlots = 8
     private static let randomBitCount: Int64 = 20
     private static let recipientBits: Int64 = 16
-    static let day: Int64 = 86_400_000
+    static let millisecondsPerDay: Int64 = 86_400_000
 
     let value: Int64
 
     init(_ id: MessageID, _ recipient: UInt32, place: Int = 0) {
         let low = id.ulid.low
         let chance = Int64(truncatingIfNeeded: low ^ low >> 20 ^ low >> 40 ^ id.ulid.high << 4) + Int64(place)
-        let millisecond = RowKey.millisecond(id.ulid.time)
+        let millisecond = RowKey.millisecondOfDay(id.ulid.time)
         value =
             (millisecond << RowKey.randomBitCount | chance & (1 << RowKey.randomBitCount - 1)) << RowKey.recipientBits
             | Int64(recipient & 0xffff)
     }
 
     /// The lowest key for this millisecond.
-    static func first(at time: WallTime) -> Int64 {
-        millisecond(time) << (randomBitCount + recipientBits)
+    static func lowestKey(at time: WallTime) -> Int64 {
+        millisecondOfDay(time) << (randomBitCount + recipientBits)
     }
 
     /// Days since 1970.
-    static func day(of time: WallTime) -> Int { Int(max(0, time.milliseconds) / day) }
+    static func day(of time: WallTime) -> Int { Int(max(0, time.milliseconds) / millisecondsPerDay) }
 
-    private static func millisecond(_ time: WallTime) -> Int64 { max(0, time.milliseconds) % day }
+    private static func millisecondOfDay(_ time: WallTime) -> Int64 { max(0, time.milliseconds) % millisecondsPerDay }
 }
 
 extension ULID {

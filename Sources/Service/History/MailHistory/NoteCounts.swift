@@ -13,7 +13,7 @@ package struct NoteCounts: Codable, Hashable, Sendable {
         case confirmed
         /// Recipients accepted by an upstream that reports deliveries. Not stored, because it depends on the configuration.
         case confirmable
-        case trackedForOpens, trackedForClicks, listed
+        case trackedForOpens, trackedForClicks, withUnsubscribeLink
         case opened, openedWithPixel, openedByMachine, clicked, clickedByMachine, unsubscribed
         /// These two count HTTP requests rather than recipients.
         case opens, clicks
@@ -21,7 +21,7 @@ package struct NoteCounts: Codable, Hashable, Sendable {
     }
 
     /// Keys from this value up hold the buckets of `confirmationTimes`. A `Histogram` would not support subtraction.
-    private static let firstBucket = 64
+    private static let firstHistogramKey = 64
 
     private var values: [Int: Int] = [:]
 
@@ -37,16 +37,16 @@ package struct NoteCounts: Codable, Hashable, Sendable {
     /// The times from the upstream's `250` to its confirmation.
     package var confirmationTimes: Histogram {
         var times = Histogram()
-        for (key, count) in values where key >= NoteCounts.firstBucket {
-            times.add(UInt64(clamping: count), inBucket: key - NoteCounts.firstBucket)
+        for (key, count) in values where key >= NoteCounts.firstHistogramKey {
+            times.add(UInt64(clamping: count), inBucket: key - NoteCounts.firstHistogramKey)
         }
         return times
     }
 
-    mutating func confirm(after time: Duration) {
+    mutating func recordConfirmation(after time: Duration) {
         var times = Histogram()
         times.record(time)
-        for (bucket, _) in times.filled { values[NoteCounts.firstBucket + bucket, default: 0] += 1 }
+        for (bucket, _) in times.nonEmptyBuckets { values[NoteCounts.firstHistogramKey + bucket, default: 0] += 1 }
         self[.confirmed] += 1
     }
 
@@ -61,14 +61,14 @@ package struct NoteCounts: Codable, Hashable, Sendable {
     var encoded: [UInt8] {
         var writer = ByteWriter()
         for (key, count) in values.sorted(by: <) {
-            for number in [key, count] { writer.writeVariable(UInt64(truncatingIfNeeded: number)) }
+            for number in [key, count] { writer.writeVarint(UInt64(truncatingIfNeeded: number)) }
         }
         return writer.bytes
     }
 
     init(encoded bytes: [UInt8]) {
         var reader = ByteReader(bytes)
-        while let key = try? reader.readVariable(), let count = try? reader.readVariable() {
+        while let key = try? reader.readVarint(), let count = try? reader.readVarint() {
             values[Int(truncatingIfNeeded: key)] = Int(Int32(truncatingIfNeeded: count))
         }
     }
@@ -80,7 +80,7 @@ struct Contribution {
     var cause = ""
     var counts = NoteCounts()
     /// The reply that has this cause. It is not encoded.
-    var example = ""
+    var exampleReply = ""
 
     static func encode(_ all: [Contribution]) -> [UInt8] {
         var writer = ByteWriter()
@@ -109,13 +109,15 @@ extension MailRow {
         var all = [Contribution(upstream: upstream, counts: engagement)]
         func count(_ counter: NoteCounts.Counter, _ note: MailNote, hasCause: Bool) {
             var one = Contribution(upstream: note.upstream)
-            if hasCause { (one.cause, one.example) = (classifier.cause(note.code, note.text, at: domain), note.reply) }
+            if hasCause {
+                (one.cause, one.exampleReply) = (classifier.cause(note.code, note.text, at: domain), note.reply)
+            }
             one.counts[counter] = 1
             all.append(one)
         }
         all[0].counts[.notes] = notes.count
         all[0].counts[.uncertain] = notes(.uncertain).count
-        if let confirmation { all[0].counts.confirm(after: confirmation.arrival - changed) }
+        if let confirmation { all[0].counts.recordConfirmation(after: confirmation.receivedAt - changedAt) }
         if !wasDeferred, let deferral = notes(.deferred).first { count(.deferred, deferral, hasCause: true) }
         if let lateBounce {
             all[0].counts[.undoneByBounce] = 1
@@ -137,9 +139,10 @@ extension MailRow {
         func areByMachine(_ visits: [MailNote]) -> Bool {
             !visits.isEmpty && !visits.contains { $0.source.isEmpty || $0.source == "proxy" }
         }
-        let (opens, clicks) = (opens, notes(.clicked))
+        let (opens, clicks) = (openCount, notes(.clicked))
         let facts: KeyValuePairs<NoteCounts.Counter, Bool> = [
-            .trackedForOpens: isTracked("opens"), .trackedForClicks: isTracked("clicks"), .listed: isTracked("list"),
+            .trackedForOpens: isTracked("opens"), .trackedForClicks: isTracked("clicks"),
+            .withUnsubscribeLink: isTracked("list"),
             .opened: opens > 0, .openedWithPixel: opens > 0 && isTracked("opens"), .clicked: !clicks.isEmpty,
             .openedByMachine: areByMachine(notes(.opened) + clicks), .clickedByMachine: areByMachine(clicks),
             .unsubscribed: !notes(.unsubscribed).isEmpty,

@@ -27,7 +27,7 @@ struct NoteWriter {
     private let classifier: RowClassifier
     /// The highest message id that has a note. Newer messages need no lookup.
     private var highestNotedID = ULID.zero
-    private var changed: Set<MailNote.Subject> = []
+    private var changedSubjects: Set<MailNote.Subject> = []
     /// Set to false while storing rows that the totals may already include.
     var updatesTotals = true
 
@@ -43,14 +43,16 @@ struct NoteWriter {
             INSERT INTO notes VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
             ON CONFLICT DO UPDATE SET happened = ?6, host = ?10, source = ?11, node = ?12 WHERE node = '' AND ?12 <> ''
             """, [.blob(subject.message.ulid.bytes), .text(subject.address)] + note.values)
-        if database.changes > 0 { changed.insert(subject) }
+        if database.changedRowCount > 0 { changedSubjects.insert(subject) }
         highestNotedID = max(highestNotedID, subject.message.ulid)
     }
 
     /// Updates the note totals for recipients with new notes and for `written`, whose rows must be in the file already.
-    mutating func recount(_ written: [RowWriter.Entry]) throws(DatabaseError) {
+    mutating func updateTotals(_ written: [RowWriter.Entry]) throws(DatabaseError) {
         if highestNotedID != .zero {
-            for entry in written where entry.row.id.ulid <= highestNotedID { changed.insert(entry.row.noteSubject) }
+            for entry in written where entry.row.id.ulid <= highestNotedID {
+                changedSubjects.insert(entry.row.noteSubject)
+            }
         }
         var totals: [Int64: [SumKey: (counts: NoteCounts, example: String)]] = [:]
         func count(_ contributions: [Contribution], of row: MailRow, in journal: Int64, times factor: Int) {
@@ -58,10 +60,10 @@ struct NoteWriter {
                 var key = classifier.key(of: row)
                 (key.upstream, key.cause) = (one.upstream, one.cause)
                 totals[journal, default: [:]][key, default: (NoteCounts(), "")].counts.add(one.counts, times: factor)
-                if !one.example.isEmpty { totals[journal]?[key]?.example = one.example }
+                if !one.exampleReply.isEmpty { totals[journal]?[key]?.example = one.exampleReply }
             }
         }
-        for subject in changed {
+        for subject in changedSubjects {
             let notes = try database.notes(on: subject)
             for (key, journal, var row) in notes.isEmpty ? [] : try database.rows(of: subject) {
                 row.notes = notes
@@ -80,7 +82,7 @@ struct NoteWriter {
                         + flags.map { .integer($0 ? 1 : 0) })
             }
         }
-        changed = []
+        changedSubjects = []
         for (journal, lines) in totals {
             for (key, line) in lines { try database.add(line.counts, example: line.example, key, journal: journal) }
         }
@@ -91,7 +93,7 @@ extension Database {
     /// The rows of one address in one message. It uses the recipient index, because a message can have 50,000 rows.
     func rows(of subject: MailNote.Subject) throws(DatabaseError) -> [(key: Int64, journal: Int64, row: MailRow)] {
         let (local, domain) = subject.address.split(atLast: "@") ?? (subject.address, "")
-        let first = RowKey.first(at: subject.message.ulid.time)
+        let first = RowKey.lowestKey(at: subject.message.ulid.time)
         var (rows, places) = ([MailRow](), [(key: Int64, journal: Int64)]())
         try run(
             """
@@ -100,7 +102,7 @@ extension Database {
             """,
             [
                 .text(domain), .text(local), .integer(first),
-                .integer(first + RowKey.first(at: WallTime(milliseconds: 1))), .blob(subject.message.ulid.bytes),
+                .integer(first + RowKey.lowestKey(at: WallTime(milliseconds: 1))), .blob(subject.message.ulid.bytes),
             ]
         ) { row in
             rows.append(MailRow(row, recipient: UInt32(row.integer(17) & 0xffff)))

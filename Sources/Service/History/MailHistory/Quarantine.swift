@@ -6,7 +6,7 @@ internal import Synchronization
 /// its content.
 package struct QuarantinedFile: Hashable, Sendable {
     package let name: String
-    package let original: String
+    package let originalName: String
     package let isReplaced: Bool
     let time: WallTime
 
@@ -16,30 +16,30 @@ package struct QuarantinedFile: Hashable, Sendable {
             name.hasSuffix(".db")
         else { return nil }
         self.name = name
-        original = parts[2]
+        originalName = parts[2]
         isReplaced = parts[0] == "replaced"
         time = WallTime(milliseconds: milliseconds)
     }
 
     /// The day of the original file; nil if it was not a day file.
-    package var day: Int? { HistoryFile(name: original, in: "")?.day }
+    package var day: Int? { HistoryFile(name: originalName, in: "")?.day }
 }
 
 extension MailHistory {
     /// The maximum number of quarantined copies of one file, since a failing disk can damage every replacement too.
-    private static let quarantinedPerName = 3
+    private static let maximumQuarantinedCopies = 3
 
-    package var quarantined: [QuarantinedFile] {
+    package var quarantinedFiles: [QuarantinedFile] {
         get throws(DatabaseError) { try fileNames().sorted().compactMap { QuarantinedFile(name: $0) } }
     }
 
-    package var hasDamage: Bool { damaged.withLock { !$0.isEmpty } }
+    package var hasDamage: Bool { damagedFileNames.withLock { !$0.isEmpty } }
 
     /// The dates whose files are damaged and not replaced yet.
     package var damagedDates: [String] {
         get throws(DatabaseError) {
-            let days = damaged.withLock { $0 }.compactMap { HistoryFile(name: $0, in: directory)?.day }
-            let moved = try quarantined.filter { !$0.isReplaced }.compactMap(\.day)
+            let days = damagedFileNames.withLock { $0 }.compactMap { HistoryFile(name: $0, in: directory)?.day }
+            let moved = try quarantinedFiles.filter { !$0.isReplaced }.compactMap(\.day)
             return Set(days + moved).sorted().map(MailHistory.date)
         }
     }
@@ -50,7 +50,7 @@ extension MailHistory {
         guard error.isDamaged, let path = error.description.split(bytes: ".db: ", maxSplits: 1).first,
             let name = path.split(atLast: "/").map({ $0.after + ".db" }), access("\(directory)/\(name)", F_OK) == 0
         else { return }
-        damaged.withLock { _ = $0.insert(name) }
+        damagedFileNames.withLock { _ = $0.insert(name) }
     }
 
     /// Moves the damaged files aside, and rewinds the read positions so that new files are filled from the journals.
@@ -59,7 +59,7 @@ extension MailHistory {
     /// files, so another node's copy of the history is the better source.
     package func quarantine(now: WallTime, includingRetired: Bool, moved: (String) -> Void) throws(DatabaseError) {
         // Handle the positions database first, because `rewind` needs it.
-        let names = damaged.withLock { $0 }.sorted { $0 == HistoryWriter.fileName && $1 != $0 }
+        let names = damagedFileNames.withLock { $0 }.sorted { $0 == HistoryWriter.fileName && $1 != $0 }
         for name in names {
             let path = "\(directory)/\(name)"
             if name == HistoryWriter.fileName {
@@ -68,26 +68,27 @@ extension MailHistory {
             } else {
                 try HistoryWriter.rewind(in: directory, includingRetired: includingRetired)
                 let isKept =
-                    try quarantined.count { $0.original == name && !$0.isReplaced } < MailHistory.quarantinedPerName
+                    try quarantinedFiles.count { $0.originalName == name && !$0.isReplaced }
+                    < MailHistory.maximumQuarantinedCopies
                 try changeFiles { () throws(DatabaseError) in
                     if isKept { try move(name, to: "damaged-\(now.milliseconds)-\(name)") }
                     try HistoryFile.remove(path)
                 }
             }
-            damaged.withLock { _ = $0.remove(name) }
+            damagedFileNames.withLock { _ = $0.remove(name) }
             moved(name)
         }
     }
 
     package func markReplaced(_ file: QuarantinedFile) throws(DatabaseError) {
-        try move(file.name, to: "replaced-\(file.time.milliseconds)-\(file.original)")
+        try move(file.name, to: "replaced-\(file.time.milliseconds)-\(file.originalName)")
     }
 
     /// Truncates the quarantined files, because erasure cannot edit a damaged file. The empty files keep the damage on record.
     /// - Returns: The names of the files that had content.
     package func emptyQuarantine() throws(DatabaseError) -> [String] {
         var emptied: [String] = []
-        for file in try quarantined {
+        for file in try quarantinedFiles {
             let path = "\(directory)/\(file.name)"
             try HistoryFile.remove(path + "-wal")
             var status = stat()

@@ -5,7 +5,7 @@ package import Primitives
 extension MailHistory {
     /// Whether the address was erased at or after this time. The erasures must be loaded.
     package func isErased(_ address: String, since time: WallTime) -> Bool {
-        erasures.time(of: address).map { time <= $0 } ?? false
+        erasures.erasureTime(of: address).map { time <= $0 } ?? false
     }
 }
 

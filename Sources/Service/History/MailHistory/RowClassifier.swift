@@ -12,7 +12,7 @@ final class RowClassifier {
 
     func provider(of domain: String) -> String {
         if let known = providers[domain] { return known }
-        let provider = Providers.builtIn.name(Providers.builtIn.known(domain))
+        let provider = Providers.builtIn.name(Providers.builtIn.peekProvider(domain))
         if providers.count > 10_000 { providers = [:] }
         providers[domain] = provider
         return provider

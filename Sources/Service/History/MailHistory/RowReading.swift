@@ -11,10 +11,10 @@ extension MailRow {
     init(_ row: Database.Row, recipient: UInt32) {
         let id = MessageID(ULID(bytes: row.blob(0)))
         self.init(
-            id: id, recipient: recipient, local: row.text(2), domain: row.text(1), sender: row.text(3),
+            id: id, recipientIndex: recipient, localPart: row.text(2), domain: row.text(1), sender: row.text(3),
             user: row.text(4),
             size: UInt64(max(0, row.integer(5))), messageID: row.text(6),
-            changed: id.ulid.time + .milliseconds(row.integer(10)))
+            changedAt: id.ulid.time + .milliseconds(row.integer(10)))
         subject = row.text(7)
         state = State(rawValue: Int(row.integer(8))) ?? .waiting
         upstream = row.text(9)
@@ -55,7 +55,7 @@ extension Sums {
         suppressed = Int(row.integer(first + 4))
         cancelled = Int(row.integer(first + 5))
         delays.add(encoded: row.blob(first + 6))
-        example = row.text(first + 7)
+        exampleReply = row.text(first + 7)
     }
 }
 
@@ -83,6 +83,6 @@ extension Database {
         let counts = [sums.accepted, sums.delivered, sums.deferred, sums.bounced, sums.suppressed, sums.cancelled]
         try run(
             "INSERT OR REPLACE INTO sums VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            place + counts.map { .integer(Int64($0)) } + [.blob(sums.delays.encoded), .optional(sums.example)])
+            place + counts.map { .integer(Int64($0)) } + [.blob(sums.delays.encoded), .optional(sums.exampleReply)])
     }
 }

@@ -19,7 +19,7 @@ struct RowWriter {
 
     /// New rows per statement. SQLite opens every index once per statement, so rows in a batch share that cost.
     static let batchSize = 32
-    private static let cachedNames = 50_000
+    private static let maximumCachedNames = 50_000
 
     private static let columns = [
         "key", "id", "journal", "state", "upstream", "delay", "code", "reply", "tries", "was_deferred", "is_complaint",
@@ -33,13 +33,13 @@ struct RowWriter {
     private let insertName: Database.Statement
     private var messageHashes: IndexedHashes
     private var queueHashes: IndexedHashes
-    /// Cache of the table `names`: a text that many rows share is stored once, and the rows have its key.
-    private var names: [String: Int64] = [:]
+    /// Cache of the table `nameKeyCache`: a text that many rows share is stored once, and the rows have its key.
+    private var nameKeyCache: [String: Int64] = [:]
 
     init(_ database: Database) throws(DatabaseError) {
         self.database = database
-        insertOne = try database.statement(RowWriter.insertion(rows: 1))
-        insertBatch = try database.statement(RowWriter.insertion(rows: RowWriter.batchSize))
+        insertOne = try database.statement(RowWriter.insertSQL(rows: 1))
+        insertBatch = try database.statement(RowWriter.insertSQL(rows: RowWriter.batchSize))
         update = try database.statement(
             """
             UPDATE mail SET journal = ?3, state = ?4, upstream = ?5, delay = ?6, code = ?7, reply = ?8, tries = ?9,
@@ -51,7 +51,7 @@ struct RowWriter {
         queueHashes = try IndexedHashes(.queueID, in: database)
     }
 
-    private static func insertion(rows: Int) -> String {
+    private static func insertSQL(rows: Int) -> String {
         let row = "(" + columns.map { _ in "?" }.joined(separator: ", ") + ")"
         return """
             INSERT INTO mail (\(columns.joined(separator: ", ")))
@@ -74,7 +74,7 @@ struct RowWriter {
             batch.removeAll(keepingCapacity: true)
         }
         for entry in batch { try write(entry, with: insertOne) }
-        if names.count > RowWriter.cachedNames { names = [:] }
+        if nameKeyCache.count > RowWriter.maximumCachedNames { nameKeyCache = [:] }
     }
 
     private mutating func insert(_ batch: [Entry]) throws(DatabaseError) {
@@ -82,10 +82,10 @@ struct RowWriter {
             try bind(entry, to: insertBatch, after: Int32(index * RowWriter.columns.count))
         }
         try database.run(insertBatch)
-        let isComplete = database.changes == batch.count
+        let isComplete = database.changedRowCount == batch.count
         for entry in batch {
-            let key = RowKey(entry.row.id, entry.row.recipient).value
-            if !isComplete, try !has(entry.row.id, at: key) {
+            let key = RowKey(entry.row.id, entry.row.recipientIndex).value
+            if !isComplete, try !containsRow(entry.row.id, at: key) {
                 try write(entry, with: insertOne)
             } else {
                 try indexSubject(of: entry, at: key)
@@ -93,7 +93,7 @@ struct RowWriter {
         }
     }
 
-    private func has(_ id: MessageID, at key: Int64) throws(DatabaseError) -> Bool {
+    private func containsRow(_ id: MessageID, at key: Int64) throws(DatabaseError) -> Bool {
         try database.integer(
             "SELECT count(*) FROM mail WHERE key = ? AND id = ?", [.integer(key), .blob(id.ulid.bytes)]) > 0
     }
@@ -102,10 +102,10 @@ struct RowWriter {
     private mutating func write(_ entry: Entry, with statement: Database.Statement) throws(DatabaseError) {
         try bind(entry, to: statement, after: 0)
         for place in 0..<RowKey.collisionSlots {
-            let key = RowKey(entry.row.id, entry.row.recipient, place: place).value
+            let key = RowKey(entry.row.id, entry.row.recipientIndex, place: place).value
             statement.bind(1, .integer(key))
             try database.run(statement)
-            if database.changes > 0 { return try indexSubject(of: entry, at: key) }
+            if database.changedRowCount > 0 { return try indexSubject(of: entry, at: key) }
         }
     }
 
@@ -119,7 +119,7 @@ struct RowWriter {
         for place in 0..<RowKey.collisionSlots {
             try database.run(
                 "DELETE FROM mail WHERE key = ? AND id = ?",
-                [.integer(RowKey(row.id, row.recipient, place: place).value), .blob(row.id.ulid.bytes)])
+                [.integer(RowKey(row.id, row.recipientIndex, place: place).value), .blob(row.id.ulid.bytes)])
         }
     }
 
@@ -128,7 +128,7 @@ struct RowWriter {
         _ entry: Entry, to statement: Database.Statement, after offset: Int32
     ) throws(DatabaseError) {
         let row = entry.row
-        statement.bind(offset + 1, .integer(RowKey(row.id, row.recipient).value))
+        statement.bind(offset + 1, .integer(RowKey(row.id, row.recipientIndex).value))
         statement.bind(offset + 2, .blob(row.id.ulid.bytes))
         statement.bind(offset + 3, .integer(entry.journal))
         statement.bind(offset + 4, .integer(Int64(row.state.rawValue)))
@@ -143,7 +143,7 @@ struct RowWriter {
             offset + 12, row.state == .delivered ? .integer(row.queueID.map { queueHashes.next(for: $0) } ?? 0) : .null)
         guard entry.isNew else { return }
         statement.bind(offset + 13, .integer(try key(of: row.domain)))
-        statement.bind(offset + 14, .text(row.local))
+        statement.bind(offset + 14, .text(row.localPart))
         statement.bind(offset + 15, .integer(try key(of: row.sender)))
         statement.bind(offset + 16, row.user.isEmpty ? .null : .integer(try key(of: row.user)))
         statement.bind(offset + 17, .integer(Int64(row.size)))
@@ -154,14 +154,14 @@ struct RowWriter {
     }
 
     private mutating func key(of name: String) throws(DatabaseError) -> Int64 {
-        if let known = names[name] { return known }
+        if let known = nameKeyCache[name] { return known }
         // Try the insert first, because most names that are not cached are new.
         insertName.bind(1, .text(name))
         try database.run(insertName)
         let key =
-            database.changes > 0
-            ? database.lastKey : try database.integer("SELECT key FROM names WHERE text = ?", [.text(name)])
-        names[name] = key
+            database.changedRowCount > 0
+            ? database.lastInsertedRowID : try database.integer("SELECT key FROM names WHERE text = ?", [.text(name)])
+        nameKeyCache[name] = key
         return key
     }
 }

@@ -92,7 +92,7 @@ extension MailHistory {
             var segments: [(journal: String, complaint: String?, key: Int64)] = []
             try database.run(
                 """
-                SELECT \(MailRow.columns), key, journal, iif(is_complaint, \(MailHistory.ownComplaints), \(mark)) AS complaint
+                SELECT \(MailRow.columns), key, journal, iif(is_complaint, \(MailHistory.ownComplaintsSegmentKey), \(mark)) AS complaint
                 FROM mail WHERE key > ? AND (journal IN (\(keys)) OR complaint IN (\(keys))) ORDER BY key LIMIT \(limit)
                 """, [.integer(after)]
             ) { row in
@@ -173,7 +173,7 @@ extension SegmentTotals {
             let counts = (5...10).map { Int32(clamping: row.integer($0)) }
             sums.append(Line(key: SumKey(row), counts: counts, delays: row.blob(11), example: row.text(12)))
         }
-        let isOwn = key == MailHistory.ownComplaints
+        let isOwn = key == MailHistory.ownComplaintsSegmentKey
         guard try database.has(table: "complaint_copies") || isOwn else { return }
         let source = isOwn ? "complaints" : "complaint_copies WHERE journal = \(key)"
         try database.run("SELECT hour, provider, upstream, user, '', count FROM \(source)") { row in
@@ -181,10 +181,10 @@ extension SegmentTotals {
         }
     }
 
-    private var hours: Range<Int> { 0..<(1 << 32) }
+    private var validHourRange: Range<Int> { 0..<(1 << 32) }
 
     fileprivate func writeNotes(to database: Database, _ erasures: Erasures) throws(DatabaseError) {
-        guard let notes, notes.allSatisfy({ hours.contains($0.key.hour) }), let id = ULID(text: journal),
+        guard let notes, notes.allSatisfy({ validHourRange.contains($0.key.hour) }), let id = ULID(text: journal),
             let key = try database.key(ofSegment: id)
         else { throw .malformed("the notes of \(journal)") }
         try database.run("DELETE FROM note_sums WHERE journal = ?", [.integer(key)])
@@ -195,8 +195,8 @@ extension SegmentTotals {
 
     fileprivate func write(to database: Database, _ erasures: Erasures) throws(DatabaseError) {
         guard let id = ULID(text: journal), position.frames >= 0,
-            sums.allSatisfy({ $0.counts.count == 6 && hours.contains($0.key.hour) }),
-            complaints.allSatisfy({ $0.counts.count == 1 && hours.contains($0.key.hour) })
+            sums.allSatisfy({ $0.counts.count == 6 && validHourRange.contains($0.key.hour) }),
+            complaints.allSatisfy({ $0.counts.count == 1 && validHourRange.contains($0.key.hour) })
         else { throw .malformed("the totals of \(journal)") }
         try database.run(
             """
@@ -211,11 +211,11 @@ extension SegmentTotals {
             (sums.accepted, sums.delivered, sums.deferred) = (counts[0], counts[1], counts[2])
             (sums.bounced, sums.suppressed, sums.cancelled) = (counts[3], counts[4], counts[5])
             sums.delays.add(encoded: line.delays)
-            sums.example = line.example
+            sums.exampleReply = line.example
             try database.add(sums, line.key, journal: key)
         }
         // The segment can hold this node's own complaints, if a power failure lost the latest ones and a peer had copied them.
-        let isOwn = key == MailHistory.ownComplaints
+        let isOwn = key == MailHistory.ownComplaintsSegmentKey
         try database.execute(isOwn ? "DELETE FROM complaints" : "DELETE FROM complaint_copies WHERE journal = \(key)")
         for line in complaints.map({ $0.redacted(erasures) }) {
             try database.run(
@@ -246,9 +246,11 @@ extension SegmentRows.Row {
         let (older, newer) = (row.notes.filter { $0.kind != .uncertain }, row.notes(.uncertain))
         self.init(
             journal: journal, complaint: complaint, id: row.id.description,
-            texts: [row.local, row.domain, row.sender, row.user, row.messageID, row.subject, row.upstream, row.reply],
+            texts: [
+                row.localPart, row.domain, row.sender, row.user, row.messageID, row.subject, row.upstream, row.reply,
+            ],
             numbers: [
-                Int64(row.recipient), Int64(clamping: row.size), Int64(row.state.rawValue), row.delay.milliseconds,
+                Int64(row.recipientIndex), Int64(clamping: row.size), Int64(row.state.rawValue), row.delay.milliseconds,
                 Int64(row.code), Int64(row.tries), row.wasDeferred ? 1 : 0, row.isReport ? 1 : 0,
             ], notes: older.isEmpty ? nil : older, newerNotes: newer.isEmpty ? nil : newer)
     }
@@ -261,9 +263,10 @@ extension SegmentRows.Row {
             let tries = UInt32(exactly: numbers[5])
         else { return nil }
         return MailRow(
-            id: MessageID(id), recipient: UInt32(recipient), local: texts[0], domain: texts[1], sender: texts[2],
+            id: MessageID(id), recipientIndex: UInt32(recipient), localPart: texts[0], domain: texts[1],
+            sender: texts[2],
             user: texts[3], size: size, messageID: texts[4], subject: texts[5], state: state, upstream: texts[6],
-            changed: id.time + .milliseconds(numbers[3]), code: Int(numbers[4]), reply: texts[7], tries: tries,
+            changedAt: id.time + .milliseconds(numbers[3]), code: Int(numbers[4]), reply: texts[7], tries: tries,
             wasDeferred: numbers[6] == 1, isReport: numbers[7] == 1)
     }
 }

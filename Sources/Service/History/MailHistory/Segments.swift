@@ -5,7 +5,7 @@ package import Primitives
 extension MailHistory {
     /// How complete a node's copy of a segment is.
     package struct Position: Codable, Hashable, Sendable {
-        /// The number of the last frame that was read (`HistoryWriter.Position.frames`), or the number of complaints.
+        /// The number of the last frame that was read (`HistoryWriter.Position.lastFrameNumber`), or the number of complaints.
         package var frames: Int
         /// The node that opened the journal, then the other replicas.
         package var nodes: String
@@ -31,13 +31,13 @@ extension MailHistory {
     }
 
     /// The key in the table `journals` of the segment for this node's own complaints (the table `complaints`).
-    static let ownComplaints: Int64 = -1
+    static let ownComplaintsSegmentKey: Int64 = -1
     /// Marks a segment of complaints. It follows the node's name in the column `journals.nodes`.
-    static let complaintsMark = "#complaints"
+    static let complaintsSegmentMarker = "#complaints"
 
     /// For each day, a stamp that changes whenever its file does. No file is opened.
-    package var stamps: [Int: String] {
-        get throws(DatabaseError) { Dictionary(uniqueKeysWithValues: try files().map { ($0.day, $0.stamp) }) }
+    package var changeStampsByDay: [Int: String] {
+        get throws(DatabaseError) { Dictionary(uniqueKeysWithValues: try files().map { ($0.day, $0.changeStamp) }) }
     }
 
     /// The positions of a day's segments, keyed by journal id.
@@ -54,14 +54,14 @@ extension MailHistory {
     package func publishComplaints(of day: Int) throws(DatabaseError) {
         _ = try open(day, .write) { _, database throws(DatabaseError) in
             let count = try database.integer("SELECT total(count) FROM complaints")
-            let key = Database.Value.integer(MailHistory.ownComplaints)
+            let key = Database.Value.integer(MailHistory.ownComplaintsSegmentKey)
             guard try count != database.integer("SELECT frames FROM journals WHERE key = ?", [key]) else { return }
             try database.run(
                 """
                 INSERT INTO journals VALUES (?, randomblob(16), ?, ?)
                 ON CONFLICT (key) DO UPDATE SET frames = excluded.frames
                 """,
-                [key, .integer(count), .text("\(localNode) \(MailHistory.complaintsMark)")])
+                [key, .integer(count), .text("\(localNode) \(MailHistory.complaintsSegmentMarker)")])
         }
     }
 }
@@ -73,7 +73,7 @@ extension Database {
         // A complaints segment reports no notes, because its rows' notes are counted in their journals' segments.
         let notes =
             try has(table: "note_sums")
-            ? "SELECT total(notes) FROM note_sums WHERE journal = key AND NOT instr(nodes, '\(MailHistory.complaintsMark)')"
+            ? "SELECT total(notes) FROM note_sums WHERE journal = key AND NOT instr(nodes, '\(MailHistory.complaintsSegmentMarker)')"
             : "0"
         // Cancellations are left out, since they can be undone. A copied segment has `frames` 0 until it is complete.
         try run(

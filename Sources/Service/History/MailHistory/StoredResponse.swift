@@ -27,11 +27,11 @@ package struct StoredResponse: Codable, Hashable, Sendable {
     }
 
     /// The response as a store entry; nil if it exceeds the store's size limits.
-    package var stored: StoreEntry? {
+    package var storeEntry: StoreEntry? {
         let time = WallTime(milliseconds: at)
         let entry = StoreEntry(
             collection: StoredResponse.collection, key: name, value: Array("\(digest)\n\(answer)".utf8),
             expiry: time + StoredResponse.lifetime, time: time)
-        return entry.defect == nil ? entry : nil
+        return entry.validationError == nil ? entry : nil
     }
 }

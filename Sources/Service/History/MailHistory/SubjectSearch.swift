@@ -4,25 +4,25 @@
 /// scripts without spaces (Thai, Japanese) or with vowel signs (Hindi). Subjects with such scripts are searched for substrings.
 enum SubjectSearch {
     /// The letters and marks of the scripts that the full-text index does not suit, without symbols and emoji.
-    private static let otherScripts: [ClosedRange<Unicode.Scalar>] = [
+    private static let unindexedScriptRanges: [ClosedRange<Unicode.Scalar>] = [
         "\u{0590}"..."\u{1DFF}", "\u{2C00}"..."\u{D7FF}", "\u{F900}"..."\u{FDFF}", "\u{FE70}"..."\u{FFEF}",
         "\u{10000}"..."\u{1EFFF}", "\u{20000}"..."\u{3FFFF}",
     ]
 
     /// Matches subjects in those scripts. SQLite uses the partial index `by_other_script` only if a query repeats this exactly.
-    static let hasOtherScript =
-        "subject GLOB '*[" + otherScripts.map { "\($0.lowerBound)-\($0.upperBound)" }.joined() + "]*'"
+    static let hasUnindexedScriptSQL =
+        "subject GLOB '*[" + unindexedScriptRanges.map { "\($0.lowerBound)-\($0.upperBound)" }.joined() + "]*'"
 
     /// The SQL condition that requires every word of the text. Nil if the text has no words.
     static func condition(_ text: String) -> (sql: String, values: [Database.Value])? {
-        let words = text.unicodeScalars.split { !isInWord($0) }.map { Array($0) }
-            .filter { $0.contains { !isMark($0) || isOtherScript($0) } }
+        let words = text.unicodeScalars.split { !isWordCharacter($0) }.map { Array($0) }
+            .filter { $0.contains { !isCombiningMark($0) || isUnindexedScript($0) } }
         guard !words.isEmpty else { return nil }
-        let substrings = ([hasOtherScript] + words.map { _ in "subject GLOB ?" }).joined(separator: " AND ")
+        let substrings = ([hasUnindexedScriptSQL] + words.map { _ in "subject GLOB ?" }).joined(separator: " AND ")
         let patterns = words.map { Database.Value.containing(String(String.UnicodeScalarView($0))) }
-        if words.joined().contains(where: isOtherScript) { return (substrings, patterns) }
+        if words.joined().contains(where: isUnindexedScript) { return (substrings, patterns) }
         // The index ignores diacritics. Quoting keeps a word from being parsed as an FTS5 operator.
-        let prefixes = words.map { "\"\(String(String.UnicodeScalarView($0.filter { !isMark($0) })))\"*" }
+        let prefixes = words.map { "\"\(String(String.UnicodeScalarView($0.filter { !isCombiningMark($0) })))\"*" }
         return (
             """
             subject IS NOT NULL AND key IN (
@@ -32,20 +32,20 @@ enum SubjectSearch {
         )
     }
 
-    private static func isOtherScript(_ scalar: Unicode.Scalar) -> Bool {
-        otherScripts.contains { $0.contains(scalar) }
+    private static func isUnindexedScript(_ scalar: Unicode.Scalar) -> Bool {
+        unindexedScriptRanges.contains { $0.contains(scalar) }
     }
 
-    private static func isMark(_ scalar: Unicode.Scalar) -> Bool {
+    private static func isCombiningMark(_ scalar: Unicode.Scalar) -> Bool {
         [.nonspacingMark, .spacingMark].contains(scalar.properties.generalCategory)
     }
 
-    private static func isInWord(_ scalar: Unicode.Scalar) -> Bool {
+    private static func isWordCharacter(_ scalar: Unicode.Scalar) -> Bool {
         switch scalar.properties.generalCategory {
         case .uppercaseLetter, .lowercaseLetter, .titlecaseLetter, .modifierLetter, .otherLetter, .decimalNumber,
             .letterNumber, .otherNumber, .privateUse:
             true
-        default: isMark(scalar) && !scalar.properties.isVariationSelector
+        default: isCombiningMark(scalar) && !scalar.properties.isVariationSelector
         }
     }
 }

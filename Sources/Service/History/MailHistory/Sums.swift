@@ -28,12 +28,12 @@ package struct Sums: Hashable, Sendable {
     /// The times from acceptance to delivery.
     package var delays = Histogram()
     /// The latest reply with this cause.
-    package var example = ""
+    package var exampleReply = ""
 
     package init() {}
 
     /// Recipients with a final result.
-    package var finished: Int { delivered + bounced + suppressed + cancelled }
+    package var finishedCount: Int { delivered + bounced + suppressed + cancelled }
 
     package mutating func add(_ other: Sums) {
         accepted += other.accepted
@@ -45,7 +45,7 @@ package struct Sums: Hashable, Sendable {
         complained += other.complained
         noteCounts.add(other.noteCounts)
         if other.delays.count > 0 { delays.merge(other.delays) }
-        if !other.example.isEmpty { example = other.example }
+        if !other.exampleReply.isEmpty { exampleReply = other.exampleReply }
     }
 }
 
@@ -53,16 +53,16 @@ extension Histogram {
     /// The non-empty buckets, encoded as pairs of index and count.
     package var encoded: [UInt8] {
         var writer = ByteWriter()
-        for (bucket, count) in filled {
-            writer.writeVariable(UInt64(bucket))
-            writer.writeVariable(count)
+        for (bucket, count) in nonEmptyBuckets {
+            writer.writeVarint(UInt64(bucket))
+            writer.writeVarint(count)
         }
         return writer.bytes
     }
 
     package mutating func add(encoded bytes: [UInt8]) {
         var reader = ByteReader(bytes)
-        while let bucket = try? reader.readVariable(), let count = try? reader.readVariable() {
+        while let bucket = try? reader.readVarint(), let count = try? reader.readVarint() {
             // Another node may have sent these bytes, and the sum must not overflow.
             add(min(count, UInt64(UInt32.max)), inBucket: Int(truncatingIfNeeded: bucket))
         }

@@ -3,14 +3,14 @@ internal import Synchronization
 
 extension MailHistory {
     /// How close the free disk space is to the minimum below which no mail is accepted.
-    package enum Pressure: Comparable, Sendable {
+    package enum DiskPressure: Comparable, Sendable {
         case none
         /// Finished messages are dropped from all days before today.
         case tight
         /// Finished messages are dropped from today as well.
         case critical
 
-        package func drops(day: Int, today: Int) -> Bool { self >= (day < today ? .tight : .critical) }
+        package func requiresTrimming(day: Int, today: Int) -> Bool { self >= (day < today ? .tight : .critical) }
     }
 
     /// Why a day's messages were dropped.
@@ -23,7 +23,7 @@ extension MailHistory {
     ///   - close: Called before a day's file is replaced.
     ///   - dropped: Called with each file that lost messages.
     package func enforceLimits(
-        _ limits: Limits, now: WallTime, pressure: () -> Pressure, close: (Int) -> Void,
+        _ limits: Limits, now: WallTime, pressure: () -> DiskPressure, close: (Int) -> Void,
         dropped: (_ name: String, DropReason) -> Void
     ) throws(DatabaseError) {
         let retention = limits.retention ?? .zero
@@ -33,7 +33,7 @@ extension MailHistory {
         fileLock.withLock { _ in noteReader.close() }
         try removeLeftovers()
         if pressure() > .none { for name in try emptyQuarantine() { dropped(name, .disk) } }
-        for file in try quarantined where now - file.time > retention {
+        for file in try quarantinedFiles where now - file.time > retention {
             try HistoryFile.remove("\(directory)/\(file.name)")
             dropped(file.name, .retention)
         }
@@ -50,7 +50,7 @@ extension MailHistory {
                 let reason: DropReason
                 if file.day < first, try !keepsNotes(of: file.day, today: today, limits) {
                     reason = .retention
-                } else if pressure().drops(day: file.day, today: today) {
+                } else if pressure().requiresTrimming(day: file.day, today: today) {
                     reason = .disk
                 } else if size > limits.size.bytes, file.day < today {
                     reason = .size
@@ -82,7 +82,7 @@ extension MailHistory {
     /// Whether the day has anything to trim: finished rows, or notes without a row.
     private func hasFinishedRows(_ day: Int) throws(DatabaseError) -> Bool {
         try open(day, .read) { _, database throws(DatabaseError) -> Int64 in
-            let found = try database.integer("SELECT 1 FROM mail WHERE NOT \(MailHistory.changeable) LIMIT 1")
+            let found = try database.integer("SELECT 1 FROM mail WHERE NOT \(MailHistory.changeableRowsSQL) LIMIT 1")
             guard found == 0, try database.hasNotes() else { return found }
             return try database.integer("SELECT 1 FROM notes WHERE message NOT IN (SELECT id FROM mail) LIMIT 1")
         } == 1

@@ -10,8 +10,8 @@ extension EndpointDescription {
     /// Whether the body has `"dryRun": true`. A misspelled or misplaced flag is an error, because ignoring it would execute a
     /// request that was meant as a dry run.
     private func isDryRun(_ request: some RoutableRequest, _ body: JSONBody) throws(BadRequest) -> Bool {
-        if let item = request.query.first(where: { DryRunField.resembles($0.name) && $0.value != "false" }) {
-            throw DryRunField.misplaced(item.name)
+        if let item = request.query.first(where: { DryRunField.resemblesDryRun($0.name) && $0.value != "false" }) {
+            throw DryRunField.misplacedFlagError(item.name)
         }
         guard dryRun != .checkedByHandler, body.bytes.contains(where: { $0 > UInt8(ascii: " ") }) else { return false }
         guard let tree = body.tree else { throw BadRequest("expected JSON in the request body; nothing was done") }
@@ -29,12 +29,12 @@ private enum DryRunField {
         var isDryRun = false
         if let members = tree.members {
             for (name, value) in members {
-                guard resembles(name) else {
+                guard resemblesDryRun(name) else {
                     _ = try isSet(in: value, depth: depth + 1)
                     continue
                 }
                 if value.isNull { continue }
-                guard depth == 0, name == "dryRun", let flag = value.boolean else { throw misplaced(name) }
+                guard depth == 0, name == "dryRun", let flag = value.boolean else { throw misplacedFlagError(name) }
                 isDryRun = flag
             }
         } else if let items = tree.items {
@@ -47,9 +47,11 @@ private enum DryRunField {
     }
 
     /// Whether the name looks like `dryRun`, or like `test`, which is the sending API's name for that flag.
-    static func resembles(_ name: String) -> Bool { ["dryrun", "test"].contains(name.lowercased().filter(\.isLetter)) }
+    static func resemblesDryRun(_ name: String) -> Bool {
+        ["dryrun", "test"].contains(name.lowercased().filter(\.isLetter))
+    }
 
-    static func misplaced(_ name: String) -> BadRequest {
+    static func misplacedFlagError(_ name: String) -> BadRequest {
         BadRequest("\(name): expected \"dryRun\": true or false at the top level of the JSON body; nothing was done")
     }
 }

@@ -32,24 +32,24 @@ package struct EndpointDescription: Sendable {
     package var summary = ""
     var queryNames: [String] = []
     /// The action that the audit log records. Nil for queries and between nodes.
-    package var audit: String?
+    package var auditAction: String?
     /// Nil for queries and between nodes.
     package var dryRun: DryRun?
     /// Whether the handler writes a whole record from what this node knows, which on a stale node would undo a removal or a
     /// rotation. Removals and rules do not, so that an operator can always stop mail.
     package var needsMajority = false
     var acceptedFields: [String]?
-    var acceptedMembers: [String]?
+    var acceptedNestedFields: [String]?
 
     /// The body's fields, apart from `by` and `dryRun`.
     var fields: [BodyField] {
         requestType.fields
             .filter { acceptedFields?.contains($0.name) ?? !["by", "dryRun"].contains($0.name) }
-            .map { $0.keeping(members: acceptedMembers) }
+            .map { $0.keeping(members: acceptedNestedFields) }
     }
 
     /// For the manual: the query parameters of a GET, or the fields in the body of a POST.
-    package var inputs: String { (queryNames + fields.map(\.description)).joined(separator: ", ") }
+    package var inputSummary: String { (queryNames + fields.map(\.description)).joined(separator: ", ") }
 }
 
 /// One endpoint of the admin API. The server binds a handler to it, and commands and other nodes call it.
@@ -57,7 +57,7 @@ package struct EndpointDescription: Sendable {
 /// `Response` is sent as JSON, unless it is `HTTPResponse`.
 package struct Endpoint<Request: EndpointRequest, Response>: Sendable {
     package private(set) var description: EndpointDescription
-    private var parameter = ""
+    private var pathParameter = ""
     private var queryItems: [(name: String, value: String)] = []
 }
 
@@ -90,7 +90,7 @@ extension Endpoint {
         Self(
             description: .init(
                 method: "POST", path: path, access: .role(role), requestType: Request.self,
-                summary: summary ?? "baton \(audit)", audit: audit, dryRun: dryRun, needsMajority: needsMajority))
+                summary: summary ?? "baton \(audit)", auditAction: audit, dryRun: dryRun, needsMajority: needsMajority))
     }
 
     /// An endpoint that only other nodes may call.
@@ -99,16 +99,16 @@ extension Endpoint {
     }
 
     /// Treats the other fields of a shared request type as unknown.
-    package func accepting(_ keys: Request.CodingKeys...) -> Self where Request: SharedRequest {
+    package func acceptingFields(_ keys: Request.CodingKeys...) -> Self where Request: SharedRequest {
         var endpoint = self
         endpoint.description.acceptedFields = keys.map(\.stringValue)
         return endpoint
     }
 
     /// Treats the other fields of nested objects as unknown. With no keys, nested objects are not checked.
-    package func checkingMembers(_ keys: [any CodingKey]) -> Self {
+    package func acceptingNestedFields(_ keys: [any CodingKey]) -> Self {
         var endpoint = self
-        endpoint.description.acceptedMembers = keys.map(\.stringValue)
+        endpoint.description.acceptedNestedFields = keys.map(\.stringValue)
         return endpoint
     }
 }
@@ -119,7 +119,7 @@ extension Endpoint {
     /// Fills in the path's placeholder.
     package subscript(parameter: String) -> Self {
         var endpoint = self
-        endpoint.parameter = parameter
+        endpoint.pathParameter = parameter
         return endpoint
     }
 
@@ -131,7 +131,7 @@ extension Endpoint {
     }
 
     /// Asks for the responding node's data only.
-    package var local: Self { appending([CommonParameter.scope: "local"]) }
+    package var withLocalScope: Self { appending([CommonParameter.scope: "local"]) }
 
     /// Adds parameters that the request type does not describe, because it is the body of a POST.
     package func appending<Name>(_ query: Query<Name>) -> Self {
@@ -142,19 +142,20 @@ extension Endpoint {
 
     /// Names the type of a response that depends on the request's parameters.
     package func returning<Body>(_: Body.Type) -> Endpoint<Request, Body> where Response == HTTPResponse {
-        .init(description: description, parameter: parameter, queryItems: queryItems)
+        .init(description: description, pathParameter: pathParameter, queryItems: queryItems)
     }
 
     /// The percent-encoded path and query, relative to `Endpoints.prefix`.
     package var relativeURL: String {
         let query = queryItems.map { "\($0.name)=\($0.value.percentEncoded)" }.joined(separator: "&")
-        return path(with: parameter.percentEncoded) + (query.isEmpty ? "" : "?" + query)
+        return path(with: pathParameter.percentEncoded) + (query.isEmpty ? "" : "?" + query)
     }
 
     /// The request as it is sent to another node.
     package func request(bytes: [UInt8] = []) -> HTTPRequest {
         HTTPRequest(
-            method: description.method, path: Endpoints.prefix + path(with: parameter), query: queryItems, body: bytes)
+            method: description.method, path: Endpoints.prefix + path(with: pathParameter), query: queryItems,
+            body: bytes)
     }
 
     package func request(_ body: Request?) -> HTTPRequest where Request: Encodable {

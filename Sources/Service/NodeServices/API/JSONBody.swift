@@ -80,7 +80,7 @@ package struct JSONBody {
             var fields = try ObjectReader(json: json)
             fields.ignore("by", "reason")
             let value = try read(&fields)
-            try fields.end()
+            try fields.rejectUnreadFields()
             return value
         } catch {
             throw ServiceError(error)

@@ -19,5 +19,5 @@ extension HTTPRequest: RoutableRequest {
 extension MailAPIRequest: RoutableRequest {
     /// Without repeated slashes, which SDKs produce from a base URL that ends in one.
     package var routePath: String { "/" + path.split(bytes: "/").joined(separator: "/") }
-    package var bodyBytes: [UInt8] { body.withBytes(body.all) { Array($0) } }
+    package var bodyBytes: [UInt8] { body.withBytes(body.fullRange) { Array($0) } }
 }

@@ -48,17 +48,17 @@ package struct RouteTable<Context: Sendable>: Sendable {
             let (attribution, warnings, handler) = try JSONBody.parse(bytes, for: route.endpoint.requestType) {
                 body in
                 let attribution = Attribution(body: body)
-                try RequestLimits.check(user ?? attribution.by, "by", atMost: RequestLimits.name)
-                try RequestLimits.check(attribution.reason, "reason", atMost: RequestLimits.reason)
+                try RequestLimits.check(user ?? attribution.by, "by", atMost: RequestLimits.maximumNameBytes)
+                try RequestLimits.check(attribution.reason, "reason", atMost: RequestLimits.maximumReasonBytes)
                 let warnings = try route.endpoint.checkFields(of: body, from: principal)
                 try route.endpoint.checkDryRun(of: request, body)
                 return (attribution, warnings, try route.prepare(body, request.query))
             }
             let routed = RoutedRequest(
-                path: request.routePath, parameter: parameter, query: request.query, client: request.client,
+                path: request.routePath, pathParameter: parameter, query: request.query, client: request.client,
                 principal: principal,
-                by: user ?? attribution.by ?? "admin", reason: attribution.reason ?? "",
-                auditAction: route.endpoint.audit)
+                callerName: user ?? attribution.by ?? "admin", reason: attribution.reason ?? "",
+                auditAction: route.endpoint.auditAction)
             return try await handler(context, routed).withShortError.adding(fieldWarnings: warnings)
         } catch {
             return ((error as? any HTTPError)?.response ?? .error(500, "\(error)")).withShortError

@@ -4,12 +4,12 @@ package import HTTP
 package struct RoutedRequest: Sendable {
     package let path: String
     /// The path segment that matched the endpoint's `{placeholder}`.
-    package let parameter: String
+    package let pathParameter: String
     package let query: [(name: String, value: String)]
     package let client: String
     package let principal: Principal
     /// The authenticated user, or on the Unix socket the name that the body claims.
-    package let by: String
+    package let callerName: String
     package let reason: String
     package let auditAction: String?
 
@@ -19,7 +19,7 @@ package struct RoutedRequest: Sendable {
     package func limit(otherwise: Int) throws(ServiceError) -> Int {
         let text = Query<CommonParameter>(items: query)[.limit] ?? "\(otherwise)"
         guard let limit = Int(text) else { throw ServiceError("limit: expected a number, got \(text)") }
-        return min(max(1, limit), RequestLimits.listed)
+        return min(max(1, limit), RequestLimits.maximumPageSize)
     }
 
 }
@@ -33,6 +33,6 @@ package enum Principal: Sendable {
 
 extension Caller {
     package init(of request: RoutedRequest, origin: String?) {
-        self.init(name: request.by, reason: request.reason, origin: origin, action: request.auditAction)
+        self.init(name: request.callerName, reason: request.reason, origin: origin, action: request.auditAction)
     }
 }

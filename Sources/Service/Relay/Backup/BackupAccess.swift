@@ -33,7 +33,7 @@ package struct BackupAccess: Sendable {
     }
 
     /// Returns the status and options of each message, or nil for one that is not queued.
-    package func queued(_ ids: [MessageID]) async -> [(status: MessageStatus, options: EnvelopeOptions)?] {
+    package func queuedMessages(_ ids: [MessageID]) async -> [(status: MessageStatus, options: EnvelopeOptions)?] {
         await relay.read { node, now in
             ids.map { id in
                 guard let status = node.message(id, at: now), let options = node.envelopeOptions(of: id) else {
@@ -66,10 +66,11 @@ package struct BackupStore: Sendable {
         await store.read { [store] file throws(DatabaseError) in
             let status = store.status
             return State(
-                head: file.head,
-                caughtUp: Dictionary(uniqueKeysWithValues: status.caughtUp.map { ($0, file.applied[$0] ?? 0) }),
+                head: file.headPosition,
+                caughtUp: Dictionary(
+                    uniqueKeysWithValues: status.caughtUpPeers.map { ($0, file.appliedPositionsByPeer[$0] ?? 0) }),
                 suppressions: try file.counts(at: Clock.wall())[SuppressionStore.collection] ?? 0,
-                isSalvaging: status.damaged.contains { $0.hasSuffix(".salvage") })
+                isSalvaging: status.damagedFiles.contains { $0.hasSuffix(".salvage") })
         }
     }
 
@@ -103,7 +104,7 @@ package struct BackupStore: Sendable {
         do { return .success(try await store.merge(entries)) } catch { return .failure(error) }
     }
 
-    package func progress(_ keys: [String]) async -> Result<[String: String], DatabaseError> {
+    package func progressMarkers(_ keys: [String]) async -> Result<[String: String], DatabaseError> {
         await store.read { file throws(DatabaseError) in
             var markers: [String: String] = [:]
             for key in keys {
@@ -121,6 +122,6 @@ package struct BackupStore: Sendable {
             markers.map {
                 StoreEntry(collection: BackupStore.progressCollection, key: $0.key, value: Array($0.value.utf8))
             },
-            within: RelayHandle.timeout)
+            within: RelayHandle.majorityWriteTimeout)
     }
 }

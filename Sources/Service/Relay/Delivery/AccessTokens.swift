@@ -11,9 +11,9 @@ internal import Routing
 final class AccessTokens {
     private typealias Failure = TokenRequest.Failure
 
-    /// A refresh token that the server rotated. `current` is used instead of `inFile` until the token file changes (RFC 6749 §6).
-    private struct Rotation {
-        var inFile: String?
+    /// A refresh token that the server rotated. `current` is used instead of `tokenInFile` until the token file changes (RFC 6749 §6).
+    private struct RefreshTokenRotation {
+        var tokenInFile: String?
         var current: String?
     }
 
@@ -22,7 +22,7 @@ final class AccessTokens {
     private let host: NodeHost
     private let thread = WorkThread("oauth")
     private var schedule = TokenSchedule(at: Clock.instant())
-    private var rotation = Rotation()
+    private var rotation = RefreshTokenRotation()
     /// Tasks that wait for the token request in flight; nil if there is none.
     private var waiters: [UnsafeContinuation<Void, Never>]?
     private var timer: DeadlineTimer?
@@ -31,7 +31,7 @@ final class AccessTokens {
         (self.client, self.upstream, self.host) = (client, upstream, host)
     }
 
-    deinit { thread.abandon() }
+    deinit { thread.stopWithoutWaiting() }
 
     /// Keeps a token ready from now on, so that `status` shows a failure before any mail has to wait.
     func start() {
@@ -47,7 +47,7 @@ final class AccessTokens {
 
     /// - Parameter rejected: A token that the upstream has just rejected.
     func token(replacing rejected: String?) async throws(TokenRequest.Failure) -> TokenSchedule.Token {
-        if let rejected { schedule.rejected(rejected, at: Clock.instant()) }
+        if let rejected { schedule.recordTokenRejection(rejected, at: Clock.instant()) }
         if rejected != nil || schedule.token(at: Clock.instant()) == nil { await renewIfDue() }
         guard let token = schedule.token(at: Clock.instant()) else {
             throw schedule.failure ?? Failure("the token expired before it arrived", isPermanent: false)
@@ -66,22 +66,22 @@ final class AccessTokens {
         case .success(let (grant, rotation)):
             if schedule.failure != nil { host.log.log("oauth-recovered", .info, [.init("upstream", upstream)]) }
             self.rotation = rotation
-            schedule.received(grant, start: start)
+            schedule.recordGrant(grant, start: start)
         case .failure(let failure):
             host.log.log("oauth-failed", .warning, [.init("upstream", upstream), .init("reason", failure.text)])
-            schedule.failed(failure, at: Clock.instant())
+            schedule.recordFailure(failure, at: Clock.instant())
         }
         for waiter in waiters.take() ?? [] { waiter.resume() }
     }
 
     /// Requests a token, and blocks. The secret files are read each time, so a new secret needs no reload.
-    private static func fetch(_ client: UpstreamLogin.OAuthClient, _ last: Rotation) throws(Failure) -> (
-        TokenRequest.Grant, Rotation
+    private static func fetch(_ client: UpstreamLogin.OAuthClient, _ last: RefreshTokenRotation) throws(Failure) -> (
+        TokenRequest.Grant, RefreshTokenRotation
     ) {
-        let inFile = try client.refreshTokenFile.map(read)
-        let refreshToken = inFile == last.inFile ? last.current : inFile
+        let inFile = try client.refreshTokenFile.map(readSecret)
+        let refreshToken = inFile == last.tokenInFile ? last.current : inFile
         let request = TokenRequest(
-            clientID: client.id, clientSecret: try read(client.secretFile), refreshToken: refreshToken,
+            clientID: client.id, clientSecret: try readSecret(client.secretFile), refreshToken: refreshToken,
             scope: client.scope)
         var http = HTTPClient(timeout: .seconds(15), maximumResponseSize: 256 << 10)
         (http.caFile, http.contentType) = (client.caFile, "application/x-www-form-urlencoded")
@@ -89,11 +89,11 @@ final class AccessTokens {
         do { response = try http.send(to: client.tokenURL, body: request.body) } catch {
             throw Failure(error.text, isPermanent: false)
         }
-        let grant = try request.grant(status: response.status, body: response.body)
-        return (grant, Rotation(inFile: inFile, current: grant.refreshToken ?? refreshToken))
+        let grant = try request.parseGrant(status: response.status, body: response.body)
+        return (grant, RefreshTokenRotation(tokenInFile: inFile, current: grant.refreshToken ?? refreshToken))
     }
 
-    private static func read(_ path: String) throws(Failure) -> String {
+    private static func readSecret(_ path: String) throws(Failure) -> String {
         do { return String(decoding: try SecretFile.readText(path), as: UTF8.self) } catch {
             throw Failure(error.text, isPermanent: true)
         }
@@ -104,7 +104,8 @@ final class AccessTokens {
         let left = schedule.token(at: Clock.instant()).map { $0.expiry - Clock.instant() }
         return Problem(
             .oauthFailed, severity: .warning, subject: upstream,
-            summary: "Baton cannot get an OAuth token for \(upstream) from \(client.tokenURL)", says: failure.text,
+            summary: "Baton cannot get an OAuth token for \(upstream) from \(client.tokenURL)",
+            remoteReply: failure.text,
             effect: left.map { "none for \($0.short), while the current token is valid" }
                 ?? "its mail uses the other upstreams or waits",
             automaticAction: "does not bounce mail because of this, and retries at least every 30 s",

@@ -34,7 +34,7 @@ final class Deliveries {
         reload(upstreams, try Deliveries.readTLS(upstreams), hostname: hostname)
     }
 
-    var count: Int { connections.count }
+    var connectionCount: Int { connections.count }
 
     /// Reads each upstream's certificate, key and CA files for `reload`. May be called from any thread.
     static func readTLS(_ upstreams: [Upstream]) throws(TLSConfigurationError) -> [String: UpstreamTLS] {
@@ -70,19 +70,19 @@ final class Deliveries {
     }
 
     /// Validates the DNS settings for direct delivery and creates their resolver, without applying them yet.
-    func prepareNames(
+    func prepareDNS(
         _ configuration: Configuration, _ directory: DataDirectory
-    ) throws(DNSSettingsError) -> PreparedNames? {
+    ) throws(DNSSettingsError) -> PreparedDNS? {
         let isDirect = configuration.upstreams.contains { $0.kind == .mx }
         guard isDirect || exchangers != nil else { return nil }
         let settings = MailExchangers.Settings(configuration)
         let isSame = exchangers?.settings.dns == settings.dns
-        return PreparedNames(
+        return PreparedDNS(
             settings: settings, resolver: isSame ? nil : try DNSResolver(settings.dns.settings, on: host.loop),
             directory: directory.path)
     }
 
-    func adopt(_ names: PreparedNames?) {
+    func adopt(_ names: PreparedDNS?) {
         guard let names else { return }
         if let exchangers {
             exchangers.reload(names.settings, names.resolver)
@@ -91,7 +91,7 @@ final class Deliveries {
         }
     }
 
-    struct PreparedNames {
+    struct PreparedDNS {
         let settings: MailExchangers.Settings
         /// Nil keeps the current resolver.
         let resolver: DNSResolver?
@@ -110,7 +110,7 @@ final class Deliveries {
     }
 
     /// Applies the result of `readTLS` to the upstreams that no reload has changed meanwhile.
-    func renew(_ upstreams: [Upstream], _ tls: [String: UpstreamTLS]) {
+    func replaceTLS(_ upstreams: [Upstream], _ tls: [String: UpstreamTLS]) {
         for (name, route) in routes where upstreams.contains(route.upstream) { route.tls = tls[name] ?? route.tls }
     }
 
@@ -152,7 +152,7 @@ final class Deliveries {
 
     func transact(_ id: ConnectionID, _ transaction: Transaction) {
         guard let connection = connections[id] else { return }
-        let sender = host.feedback?.sender(for: transaction, at: connection.upstream)
+        let sender = host.feedback?.trackAndTagSender(for: transaction, at: connection.upstream)
         connection.begin(sender.map { transaction.sent(by: $0) } ?? transaction)
     }
 

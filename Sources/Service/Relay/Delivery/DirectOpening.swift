@@ -8,21 +8,21 @@ internal import SMTP
 /// Collects the failures of a recipient domain's MX hosts, and picks the one to report.
 struct DirectFailure {
     /// The error of the last connection attempt.
-    var connecting: ConnectionError?
+    var connectionError: ConnectionError?
     /// A local system error prevented a connection, so the recipient domain is not at fault.
     private(set) var isLocal = false
-    private var domain: DomainFailure?
+    private var domainFailure: DomainFailure?
     private var anyHostResponded = false
     private var anyHostFailedTLS = false
     /// With several source addresses, one that this machine lacks must not stop the others.
     var hasOtherSources = false
 
     /// The failure to attribute to the domain; nil if there is none, or the cause was local.
-    var found: DomainFailure? {
-        guard !isLocal, var domain else { return nil }
-        domain.isSilent = !anyHostResponded
-        domain.isAboutTLS = anyHostFailedTLS
-        return domain
+    var reportableFailure: DomainFailure? {
+        guard !isLocal, var domainFailure else { return nil }
+        domainFailure.isSilent = !anyHostResponded
+        domainFailure.isAboutTLS = anyHostFailedTLS
+        return domainFailure
     }
 
     /// A permanent failure never replaces a transient one: the mail waits as long as one host may recover.
@@ -30,23 +30,25 @@ struct DirectFailure {
         if !failure.isSilent { anyHostResponded = true }
         if failure.isAboutTLS { anyHostFailedTLS = true }
         // What a host has said is more useful than that a later one is dead.
-        if domain?.refusal != nil, failure.refusal == nil { return }
-        if let domain, domain.reply.isTransient, failure.reply.isPermanent { return }
-        domain = failure
+        if domainFailure?.refusal != nil, failure.refusal == nil { return }
+        if let domainFailure, domainFailure.reply.isTransient, failure.reply.isPermanent { return }
+        domainFailure = failure
     }
 
     mutating func add(_ failure: UpstreamFailure, at target: UpstreamAddresses.Target, from source: String?) {
-        if case .system(let error)? = connecting, !hasOtherSources || error.number != EADDRNOTAVAIL { isLocal = true }
+        if case .system(let error)? = connectionError, !hasOtherSources || error.errorNumber != EADDRNOTAVAIL {
+            isLocal = true
+        }
         if failure.stage == .connect, let reply = failure.reply {
             // No server has replied yet at this stage: Baton generated this reply, because the connection leads back to itself.
-            return add(DomainFailure(reply, remote: target.remote))
+            return add(DomainFailure(reply, remote: target.displayName))
         }
-        var found = DomainFailure(failure, remote: target.remote)
+        var found = DomainFailure(failure, remote: target.displayName)
         found.source = source
-        if failure.stage == .startTLS, let reason = target.tls?.reason, !reason.isEmpty {
+        if failure.stage == .startTLS, let reason = target.tls?.requiredBy, !reason.isEmpty {
             found.reply = Reply(451, 4, 7, 5, "\(reason) requires authenticated TLS: \(failure.text)")
         }
-        switch connecting {
+        switch connectionError {
         case .timedOut?, .unreachable?: break
         default: found.isSilent = false
         }
@@ -70,7 +72,7 @@ extension UpstreamConnection {
         directFailure.hasOtherSources = route.upstream.sourceAddresses.count > 1
         var later: [UpstreamAddresses.Target] = []
         var left = MailExchangers.maximumAddresses
-        let names = hosts.inOrderOfTrial()
+        let names = hosts.inConnectionOrder()
         for host in names where left > 0 && !isQuitting {
             switch await exchangers.targets(at: host, among: hosts, of: domain, route.upstream) {
             case .failure(let failure): directFailure.add(failure)
@@ -79,7 +81,7 @@ extension UpstreamConnection {
                 let reserved = host == names.last ? 0 : left / 2
                 for target in route.addresses.ordered(targets, for: direct.sources.first)
                 where left > reserved && route.addresses.mayConnect(to: target.address, from: direct.sources) {
-                    if exchangers.isSilent(target.address) {
+                    if exchangers.isUnreachable(target.address) {
                         later.append(target)
                         continue
                     }
@@ -91,7 +93,7 @@ extension UpstreamConnection {
         for target in later.prefix(left) {
             if await tryAddress(target, exchangers) { return }
         }
-        if directFailure.found == nil, !directFailure.isLocal {
+        if directFailure.reportableFailure == nil, !directFailure.isLocal {
             let reason = "No MX host can be reached from the configured source addresses"
             directFailure.add(DomainFailure(Reply(451, 4, 4, 1, reason)))
         }
@@ -100,24 +102,24 @@ extension UpstreamConnection {
     /// Tries one address. Returns true if no other is needed: the connection is ready, or no longer wanted.
     private func tryAddress(_ target: UpstreamAddresses.Target, _ exchangers: MailExchangers) async -> Bool {
         if isQuitting { return true }
-        directFailure.connecting = nil
+        directFailure.connectionError = nil
         let mode = target.tls?.mode ?? route.upstream.tls
         let began = Clock.instant()
         var opening = await open(target, tls: mode)
         // Opportunistic TLS falls back to plaintext (RFC 7435).
         if opening == .tlsFailed, mode == .opportunistic, !isQuitting { opening = await open(target, tls: .off) }
-        switch directFailure.connecting {
+        switch directFailure.connectionError {
         case .cancelled?: break
-        case .timedOut?, .unreachable?: exchangers.markSilent(target.address)
+        case .timedOut?, .unreachable?: exchangers.markUnreachable(target.address)
         case nil
         where opening == .failed && failure?.stage == .greeting
             && Clock.instant() - began >= route.upstream.timeouts.greeting:
-            exchangers.markSilent(target.address)
-        default: exchangers.markResponsive(target.address)
+            exchangers.markUnreachable(target.address)
+        default: exchangers.markReachable(target.address)
         }
         if opening == .ready || isQuitting { return true }
         directFailure.add(
-            failure ?? UpstreamFailure(stage: .connect, text: "\(target.remote): no response"), at: target,
+            failure ?? UpstreamFailure(stage: .connect, text: "\(target.displayName): no response"), at: target,
             from: usedSource)
         return false
     }

@@ -16,31 +16,31 @@ final class MailExchangers {
         /// This relay's host names, for detecting mail loops.
         var ownHostNames: Set<String>
         /// This relay's SMTP ports, for detecting connections to itself.
-        var ports: Set<UInt16>
+        var ownPorts: Set<UInt16>
     }
 
     /// Limits the addresses tried for one connection, because each may take the whole connect timeout.
     static let maximumAddresses = 8
     /// How long an unreachable address is tried only after all other addresses.
     private static let unreachablePeriod = Duration.minutes(5)
-    private static let maximumSilent = 10_000
+    private static let maximumUnreachableAddresses = 10_000
     private static let maximumFetchers = 16
 
     private(set) var settings: Settings
     private let host: NodeHost
     private var resolver: DNSResolver
-    private var check: Task<Void, Never>?
+    private var dnssecCheck: Task<Void, Never>?
     private let policies: STSPolicies
     /// Threads for the blocking HTTPS requests that fetch MTA-STS policies.
     private let fetchers = (0..<MailExchangers.maximumFetchers).map { _ in WorkThread("policies") }
-    private var silent: [SocketAddress: Instant] = [:]
+    private var unreachableSince: [SocketAddress: Instant] = [:]
 
     init(_ settings: Settings, _ resolver: DNSResolver, host: NodeHost, directory: String) {
         self.settings = settings
         self.resolver = resolver
         self.host = host
         policies = STSPolicies(loop: host.loop, threads: fetchers, directory: directory)
-        beginCheck()
+        beginDNSSECCheck()
     }
 
     /// - Parameter new: The resolver for changed DNS settings; nil if they are unchanged.
@@ -48,24 +48,24 @@ final class MailExchangers {
         self.settings = settings
         guard let new else { return }
         resolver = new
-        beginCheck()
+        beginDNSSECCheck()
     }
 
     /// Abandons the threads that fetch policies. Call it after the loop has ended.
     func stop() {
-        for fetcher in fetchers { fetcher.abandon() }
+        for fetcher in fetchers { fetcher.stopWithoutWaiting() }
     }
 
-    private func beginCheck() {
-        check = nil
+    private func beginDNSSECCheck() {
+        dnssecCheck = nil
         if settings.dns.settings.trustAnchorFile != nil, !settings.dns.isValidationDemanded {
-            check = host.loop.spawnLocal { await self.checkSignatures() }
+            dnssecCheck = host.loop.spawnLocal { await self.checkDNSSECSupport() }
         }
     }
 
     /// Falls back to a resolver without DNSSEC validation, and logs it, if the name servers strip signatures. Otherwise
     /// every signed domain would look forged.
-    private func checkSignatures() async {
+    private func checkDNSSECSupport() async {
         let validating = resolver
         do throws(DNSError) {
             if try await validating.lookUp(".", .mx).isSecure { return }
@@ -82,12 +82,12 @@ final class MailExchangers {
     }
 
     func lookUp(_ name: String, _ type: DNSRecordType) async throws(DNSError) -> DNSAnswer {
-        if let check { await check.value }
+        if let dnssecCheck { await dnssecCheck.value }
         return try await resolver.lookUp(name, type)
     }
 
     /// Tests name resolution for `baton doctor`. The result is true if DNSSEC validation works too.
-    func examine() async -> Result<Bool, DNSError> {
+    func testResolver() async -> Result<Bool, DNSError> {
         do throws(DNSError) {
             return .success(try await lookUp(".", .mx).isSecure)
         } catch {
@@ -98,18 +98,18 @@ final class MailExchangers {
     // MARK: Hosts
 
     func hosts(of domain: String, _ upstream: Upstream) async -> Result<MailHosts, DomainFailure> {
-        switch await records(of: domain) {
+        switch await mxRecords(of: domain) {
         case .failure(let failure): return .failure(failure)
         case .success(let (sorted, answer)):
             var hosts = MailHosts(sorted: sorted, answer)
             if let policy = await policy(of: domain, upstream), policy.mode == .enforce {
-                hosts.permitted = hosts.tiers.joined().filter(policy.names)
+                hosts.hostsPermittedByMTASTS = hosts.tiers.joined().filter(policy.permitsHost)
             }
             return .success(hosts)
         }
     }
 
-    private func records(of domain: String) async -> Result<([MailHost], DNSAnswer), DomainFailure> {
+    private func mxRecords(of domain: String) async -> Result<([MailHost], DNSAnswer), DomainFailure> {
         if domain.hasPrefix("["), domain.hasSuffix("]") {
             let text = domain.dropFirst().dropLast()
             guard let address = IPAddress(String(text.hasPrefix("ipv6:") ? text.dropFirst(5) : text)) else {
@@ -144,7 +144,7 @@ final class MailExchangers {
         // RFC 5321 §5.1 forbids an MX that is an IP address, but Postfix and others deliver to it.
         let literal = IPAddress(withoutInterface: host)
         var addresses: [IPAddress] = literal.map { [$0] } ?? []
-        var isSecure = hosts.isSigned && literal == nil
+        var isSecure = hosts.isDNSSECValidated && literal == nil
         var canonical: String?
         var failure: DNSError?
         for type in [DNSRecordType.a, .aaaa] where literal == nil {
@@ -167,7 +167,7 @@ final class MailExchangers {
         }
         // A local address means a mail loop. Ports other than 25 are exempt, because only tests use them.
         if upstream.port == 25, let own = addresses.first(where: \.isLocal) {
-            var loop = MailHost.loop(domain)
+            var loop = MailHost.mailLoopFailure(domain)
             loop.remote = "\(host)[\(own)]:25"
             return .failure(loop)
         }
@@ -180,7 +180,7 @@ final class MailExchangers {
             addresses.map {
                 let address = SocketAddress.ip($0, port: upstream.port)
                 return UpstreamAddresses.Target(
-                    address: address, host: host, remote: "\(host)[\($0)]:\(upstream.port)", tls: tls)
+                    address: address, host: host, displayName: "\(host)[\($0)]:\(upstream.port)", tls: tls)
             })
     }
 
@@ -205,41 +205,41 @@ final class MailExchangers {
                 }
             }
         }
-        if let permitted = hosts.permitted {
+        if let permitted = hosts.hostsPermittedByMTASTS {
             guard permitted.contains(host) else {
                 var failure = DomainFailure(Reply(451, 4, 7, 5, "\(host) is not in the MTA-STS policy of \(domain)"))
                 failure.isAboutTLS = true
                 return .failure(failure)
             }
-            return .success(TLSPolicy(mode: .required, verification: .full, serverName: host, reason: "MTA-STS"))
+            return .success(TLSPolicy(mode: .required, verification: .full, serverName: host, requiredBy: "MTA-STS"))
         }
         return .success(
             TLSPolicy(
                 mode: upstream.tls, verification: upstream.tls == .verify ? .full : .none, serverName: host,
-                isSecure: hosts.isSigned))
+                isSecure: hosts.isDNSSECValidated))
     }
 
     /// Whether a connection leads to one of this relay's own listeners.
-    func isRelay(_ local: SocketAddress, _ target: SocketAddress) -> Bool {
-        local.address == target.address && target.port.map(settings.ports.contains) == true
+    func isOwnListener(_ local: SocketAddress, _ target: SocketAddress) -> Bool {
+        local.address == target.address && target.port.map(settings.ownPorts.contains) == true
     }
 
     // MARK: Unreachable addresses
 
-    func isSilent(_ address: SocketAddress) -> Bool {
-        silent[address].map { Clock.instant() - $0 < MailExchangers.unreachablePeriod } ?? false
+    func isUnreachable(_ address: SocketAddress) -> Bool {
+        unreachableSince[address].map { Clock.instant() - $0 < MailExchangers.unreachablePeriod } ?? false
     }
 
-    func markSilent(_ address: SocketAddress) {
-        if silent.count >= MailExchangers.maximumSilent {
+    func markUnreachable(_ address: SocketAddress) {
+        if unreachableSince.count >= MailExchangers.maximumUnreachableAddresses {
             let now = Clock.instant()
-            silent = silent.filter { now - $0.value < MailExchangers.unreachablePeriod }
-            if silent.count >= MailExchangers.maximumSilent { silent = [:] }
+            unreachableSince = unreachableSince.filter { now - $0.value < MailExchangers.unreachablePeriod }
+            if unreachableSince.count >= MailExchangers.maximumUnreachableAddresses { unreachableSince = [:] }
         }
-        silent[address] = Clock.instant()
+        unreachableSince[address] = Clock.instant()
     }
 
-    func markResponsive(_ address: SocketAddress) { if !silent.isEmpty { silent[address] = nil } }
+    func markReachable(_ address: SocketAddress) { if !unreachableSince.isEmpty { unreachableSince[address] = nil } }
 
     // MARK: Diagnostics
 
@@ -247,7 +247,7 @@ final class MailExchangers {
     func describe(_ domain: String, _ upstream: Upstream) async -> (first: String?, lines: [String]) {
         let (sorted, hosts): ([MailHost], MailHosts)
         do throws(DomainFailure) {
-            sorted = try await records(of: domain).get().0
+            sorted = try await mxRecords(of: domain).get().0
             hosts = try await self.hosts(of: domain, upstream).get()
         } catch {
             return (nil, [error.reply.description])
@@ -272,19 +272,20 @@ struct TLSPolicy: Hashable, Sendable {
     var verification = TLSVerification.none
     var serverName: String?
     /// The source of the requirement, `DANE` or `MTA-STS`; empty for the configuration.
-    var reason = ""
+    var requiredBy = ""
     /// DNSSEC or MTA-STS confirms that the host serves the domain, which REQUIRETLS needs (RFC 8689 §4.2.1).
     var isSecure: Bool
 
     init(
-        mode: Upstream.TLSMode, verification: TLSVerification = .none, serverName: String? = nil, reason: String = "",
+        mode: Upstream.TLSMode, verification: TLSVerification = .none, serverName: String? = nil,
+        requiredBy: String = "",
         isSecure: Bool = true
     ) {
         self.isSecure = isSecure
         self.mode = mode
         self.verification = verification
         self.serverName = serverName
-        self.reason = reason
+        self.requiredBy = requiredBy
     }
 
     /// DANE always requires encryption, and verification if any TLSA record is usable (RFC 7672 §2.2, §3.2.2).
@@ -294,12 +295,12 @@ struct TLSPolicy: Hashable, Sendable {
             mode: .required,
             verification: isUsable
                 ? TLSVerification(trust: .records(records), names: [asciiDomain(domain) ?? domain]) : .none,
-            serverName: base, reason: "DANE")
+            serverName: base, requiredBy: "DANE")
     }
 
     /// What a connection that meets this policy has shown.
-    var proof: HostProof {
-        guard reason == "DANE" else { return verification == .full ? .authority : .nothing }
+    var proof: HostTLSVerification {
+        guard requiredBy == "DANE" else { return verification == .full ? .authority : .nothing }
         // Usage 2 is DANE-TA (RFC 7218 §2.1).
         if case .records(let records) = verification.trust, records.contains(where: { $0.usage == 2 }) {
             return .daneForDomain
@@ -307,7 +308,7 @@ struct TLSPolicy: Hashable, Sendable {
         return .dane
     }
 
-    var displayText: String { reason.isEmpty ? mode.rawValue : "\(mode.rawValue) (\(reason))" }
+    var displayText: String { requiredBy.isEmpty ? mode.rawValue : "\(mode.rawValue) (\(requiredBy))" }
 }
 
 extension DNSAnswer {
@@ -343,6 +344,6 @@ extension MailExchangers.Settings {
         let names = [configuration.smtp.hostname] + configuration.upstreams.flatMap(\.heloNames)
         self.init(
             dns: configuration.dns, ownHostNames: Set(names.map { $0.lowercased() }),
-            ports: Set(configuration.smtp.listeners.map(\.address.port)))
+            ownPorts: Set(configuration.smtp.listeners.map(\.address.port)))
     }
 }

@@ -17,7 +17,7 @@ struct MailHost: Hashable, Sendable {
         case .noName: return .failure(DomainFailure(Reply(550, 5, 1, 2, "The domain \(domain) does not exist")))
         // The implicit MX is the domain itself, or its CNAME target.
         case .noData:
-            if own.contains(domain) { return .failure(loop(domain)) }
+            if own.contains(domain) { return .failure(mailLoopFailure(domain)) }
             return .success([MailHost(name: answer.canonicalName ?? domain)])
         case .found: break
         }
@@ -30,12 +30,12 @@ struct MailHost: Hashable, Sendable {
         }
         if let ours = hosts.filter({ own.contains($0.name) }).map(\.preference).min() {
             hosts.removeAll { $0.preference >= ours }
-            if hosts.isEmpty { return .failure(loop(domain)) }
+            if hosts.isEmpty { return .failure(mailLoopFailure(domain)) }
         }
         return .success(hosts.sorted { ($0.preference, $0.name) < ($1.preference, $1.name) })
     }
 
-    static func loop(_ domain: String) -> DomainFailure {
+    static func mailLoopFailure(_ domain: String) -> DomainFailure {
         DomainFailure(
             Reply(554, 5, 4, 6, "Mail for \(domain) loops back to this relay, which is not its final destination"))
     }
@@ -49,10 +49,10 @@ extension MailHosts {
         let tiers = Dictionary(grouping: hosts.prefix(Self.maximumHosts), by: \.preference).sorted { $0.key < $1.key }
         self.init(tiers.map { $0.value.map(\.name) })
         isImplicit = answer.outcome == .noData
-        isSigned = answer.isSecure
+        isDNSSECValidated = answer.isSecure
         if !isImplicit { timeToLive = .seconds(answer.timeToLive) }
     }
 
     /// By preference, and randomly within one preference (RFC 5321 §5.1).
-    func inOrderOfTrial() -> [String] { tiers.flatMap { $0.shuffled() } }
+    func inConnectionOrder() -> [String] { tiers.flatMap { $0.shuffled() } }
 }

@@ -18,7 +18,7 @@ final class STSPolicies {
     /// How often the TXT record with the policy's current ID is queried.
     private static let recheckInterval = Duration.minutes(5)
     /// A policy of this age is fetched again even if its ID is unchanged, so that it never gets close to expiry.
-    private static let renewal = Duration.hours(24)
+    private static let renewalInterval = Duration.hours(24)
     /// How many fetches may wait for a thread. Any further fetch fails immediately.
     private static let maximumWaiting = 1000
     private static let fileName = "mta-sts"
@@ -27,11 +27,11 @@ final class STSPolicies {
     private struct Entry {
         var policy: STSPolicy?
         var id = ""
-        var fetched = WallTime(milliseconds: 0)
+        var fetchedAt = WallTime(milliseconds: 0)
         var checkedAt: Instant
 
         func policy(at now: WallTime) -> STSPolicy? {
-            policy.flatMap { now - fetched < $0.maximumAge ? $0 : nil }
+            policy.flatMap { now - fetchedAt < $0.maximumAge ? $0 : nil }
         }
     }
 
@@ -40,8 +40,8 @@ final class STSPolicies {
     private let fetch: Fetch
     private var entries: [String: Entry] = [:]
     private var refreshes: [String: Task<Void, Never>] = [:]
-    private var idle: [WorkThread]
-    private var waiting: [UnsafeContinuation<WorkThread, Never>] = []
+    private var idleThreads: [WorkThread]
+    private var threadWaiters: [UnsafeContinuation<WorkThread, Never>] = []
     private var isSaving = false
 
     init(
@@ -51,7 +51,7 @@ final class STSPolicies {
         self.loop = loop
         self.directory = directory
         self.fetch = fetch
-        idle = threads
+        idleThreads = threads
         load()
     }
 
@@ -70,39 +70,43 @@ final class STSPolicies {
     private func renew(_ domain: String, _ caFile: String?, _ lookUp: LookUp) async {
         let now = Clock.now()
         let known = entries[domain].flatMap { $0.policy(at: now.wall) == nil ? nil : $0 }
-        let new = await newer(than: known, domain, caFile, lookUp)
+        let new = await fetchNewer(than: known, domain, caFile, lookUp)
         evictIfFull(Clock.now())
         entries[domain] = new ?? known ?? Entry(checkedAt: now.instant)
         entries[domain]?.checkedAt = Clock.instant()
         refreshes[domain] = nil
-        if new != nil { save() }
+        if new != nil { scheduleSave() }
     }
 
     /// Fetches the policy if it has changed or is due for renewal; nil if neither applies or the fetch fails.
-    private func newer(
+    private func fetchNewer(
         than known: Entry?, _ domain: String, _ caFile: String?, _ lookUp: LookUp
     ) async -> Entry? {
         let answer = try? await lookUp("_mta-sts.\(domain)", .txt)
         guard let id = STSPolicy.identifier(in: answer?.texts ?? []) else { return nil }
         let now = Clock.now()
-        if let known, known.id == id, now.wall - known.fetched < STSPolicies.renewal { return nil }
+        if let known, known.id == id, now.wall - known.fetchedAt < STSPolicies.renewalInterval { return nil }
         let host = "mta-sts.\(domain)"
         var address = (try? await lookUp(host, .a))?.addresses.first
         if address == nil { address = (try? await lookUp(host, .aaaa))?.addresses.first }
-        guard let address, let thread = await thread() else { return nil }
+        guard let address, let thread = await acquireThread() else { return nil }
         let policy = await thread.run { [fetch] in fetch(domain, address, caFile) }
         releaseThread(thread)
-        return policy.map { Entry(policy: $0, id: id, fetched: Clock.wall(), checkedAt: now.instant) }
+        return policy.map { Entry(policy: $0, id: id, fetchedAt: Clock.wall(), checkedAt: now.instant) }
     }
 
-    private func thread() async -> WorkThread? {
-        if let thread = idle.popLast() { return thread }
-        guard waiting.count < STSPolicies.maximumWaiting else { return nil }
-        return await withUnsafeContinuation { waiting.append($0) }
+    private func acquireThread() async -> WorkThread? {
+        if let thread = idleThreads.popLast() { return thread }
+        guard threadWaiters.count < STSPolicies.maximumWaiting else { return nil }
+        return await withUnsafeContinuation { threadWaiters.append($0) }
     }
 
     private func releaseThread(_ thread: WorkThread) {
-        if waiting.isEmpty { idle.append(thread) } else { waiting.removeFirst().resume(returning: thread) }
+        if threadWaiters.isEmpty {
+            idleThreads.append(thread)
+        } else {
+            threadWaiters.removeFirst().resume(returning: thread)
+        }
     }
 
     /// If the cache is full, evicts domains without a policy, then policies that expire within a day, then an arbitrary entry.
@@ -117,16 +121,16 @@ final class STSPolicies {
     // MARK: Persistence
 
     /// Schedules a write of the cache file. The delay combines many changes into one write.
-    private func save() {
+    private func scheduleSave() {
         guard !isSaving else { return }
         isSaving = true
         loop.timer(at: Clock.instant() + STSPolicies.savingDelay) { [self] in
-            loop.spawnLocal { await self.write() }
+            loop.spawnLocal { await self.writeCacheFile() }
         }
     }
 
-    private func write() async {
-        let thread = await thread()
+    private func writeCacheFile() async {
+        let thread = await acquireThread()
         isSaving = false
         guard let thread else { return }
         let now = Clock.wall()
@@ -134,7 +138,7 @@ final class STSPolicies {
         for (domain, entry) in entries {
             guard let policy = entry.policy(at: now) else { continue }
             let fields = [
-                domain, entry.id, "\(entry.fetched.milliseconds)", policy.mode.rawValue,
+                domain, entry.id, "\(entry.fetchedAt.milliseconds)", policy.mode.rawValue,
                 "\(policy.maximumAge.milliseconds)", policy.hosts.joined(separator: ","),
             ]
             text += fields.joined(separator: "\t") + "\n"
@@ -157,7 +161,7 @@ final class STSPolicies {
                 mode: mode, hosts: fields[5].split(bytes: ","), maximumAge: .milliseconds(age))
             // Backdate the last check, so that the first use queries the policy's ID.
             entries[fields[0]] = Entry(
-                policy: policy, id: fields[1], fetched: WallTime(milliseconds: fetched),
+                policy: policy, id: fields[1], fetchedAt: WallTime(milliseconds: fetched),
                 checkedAt: Clock.instant() + (Duration.zero - STSPolicies.recheckInterval))
         }
     }

@@ -5,40 +5,40 @@ internal import Routing
 /// Resolves an upstream's host names and caches the answers for a minute. The last good answer stays in use while DNS
 /// fails (architecture.md, 'Threads'). Confined to the loop.
 final class UpstreamAddresses {
-    private static let lifetime = Duration.seconds(60)
+    private static let cacheLifetime = Duration.seconds(60)
 
     struct Target {
         let address: SocketAddress
         let host: String
         /// `host[address]:port`
-        let remote: String
+        let displayName: String
         /// The TLS requirements of an MX host; nil uses the upstream's settings.
         var tls: TLSPolicy?
     }
 
     struct Source {
         /// The entry of the `sourceAddresses` setting, as the operator wrote it.
-        let entry: String
+        let configuredText: String
         let address: SocketAddress
     }
 
-    private struct Answer {
+    private struct CachedLookup {
         var addresses: [SocketAddress]
-        var at: Instant
+        var resolvedAt: Instant
     }
 
     private let upstream: Upstream
     private let resolver: Resolver
-    private var answers: [String: Answer] = [:]
+    private var cachedLookups: [String: CachedLookup] = [:]
     private var rotationIndex = 0
     private let sources: [Source]
-    private var nextSource = 0
+    private var sourceRotationIndex = 0
 
     init(_ upstream: Upstream, _ resolver: Resolver) {
         self.upstream = upstream
         self.resolver = resolver
         sources = upstream.sourceAddresses.compactMap { entry in
-            IPAddress(entry).map { Source(entry: entry, address: .ip($0, port: 0)) }
+            IPAddress(entry).map { Source(configuredText: entry, address: .ip($0, port: 0)) }
         }
     }
 
@@ -70,28 +70,29 @@ final class UpstreamAddresses {
 
     private func addresses(of host: String, port: UInt16) async throws(ResolveError) -> [SocketAddress] {
         let key = "\(host):\(port)"
-        if let answer = answers[key], Clock.instant() - answer.at < UpstreamAddresses.lifetime {
+        if let answer = cachedLookups[key], Clock.instant() - answer.resolvedAt < UpstreamAddresses.cacheLifetime {
             return answer.addresses
         }
         do throws(ResolveError) {
             let found = try await resolver.resolve(host: host, port: port)
-            answers[key] = Answer(addresses: found, at: Clock.instant())
+            cachedLookups[key] = CachedLookup(addresses: found, resolvedAt: Clock.instant())
             return found
         } catch {
-            guard let old = answers[key] else { throw error }
-            answers[key]?.at = Clock.instant()
+            guard let old = cachedLookups[key] else { throw error }
+            cachedLookups[key]?.resolvedAt = Clock.instant()
             return old.addresses
         }
     }
 
     /// False if source addresses are configured and none of these entries has the target's IP version.
     func mayConnect(to target: SocketAddress, from entries: [String]) -> Bool {
-        sources.isEmpty || sources.contains { entries.contains($0.entry) && $0.address.isSameFamily(as: target) }
+        sources.isEmpty
+            || sources.contains { entries.contains($0.configuredText) && $0.address.isSameFamily(as: target) }
     }
 
     /// Reorders the targets so that those with the same IP version as the source address `entry` come first.
     func ordered(_ targets: [Target], for entry: String?) -> [Target] {
-        guard let source = sources.first(where: { $0.entry == entry })?.address else { return targets }
+        guard let source = sources.first(where: { $0.configuredText == entry })?.address else { return targets }
         return targets.filter { $0.address.isSameFamily(as: source) }
             + targets.filter { !$0.address.isSameFamily(as: source) }
     }
@@ -99,22 +100,22 @@ final class UpstreamAddresses {
     /// The local address to bind: the first of `entries` that fits, or else the next in rotation. Nil lets the system choose.
     func source(for target: SocketAddress, preferring entries: [String]) -> Source? {
         let fitting = entries.compactMap { entry in
-            sources.first { $0.entry == entry && $0.address.isSameFamily(as: target) }
+            sources.first { $0.configuredText == entry && $0.address.isSameFamily(as: target) }
         }
         // Nodes may share one list, of which each has only some addresses.
         if let source = fitting.dropLast().first(where: { $0.address.address?.isUnassigned == false }) ?? fitting.last {
             return source
         }
         for _ in sources.indices {
-            nextSource = (nextSource + 1) % sources.count
-            if sources[nextSource].address.isSameFamily(as: target) { return sources[nextSource] }
+            sourceRotationIndex = (sourceRotationIndex + 1) % sources.count
+            if sources[sourceRotationIndex].address.isSameFamily(as: target) { return sources[sourceRotationIndex] }
         }
         return nil
     }
 
     private static func target(_ address: SocketAddress, host: String) -> Target {
         let port = address.port.map { ":\($0)" } ?? ""
-        return Target(address: address, host: host, remote: "\(host)[\(address.host)]\(port)")
+        return Target(address: address, host: host, displayName: "\(host)[\(address.host)]\(port)")
     }
 }
 

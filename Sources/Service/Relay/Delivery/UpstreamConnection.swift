@@ -23,7 +23,7 @@ final class UpstreamConnection {
     let deliveries: Deliveries
     private let hostname: String
     /// Set if the upstream delivers directly to MX hosts.
-    private let direct: DirectTarget?
+    private let directTarget: DirectTarget?
     /// Cancelling it ends a TCP handshake.
     var task: Task<Void, Never>?
     private var timeouts: ClientTimeouts
@@ -45,7 +45,7 @@ final class UpstreamConnection {
     private var login: ClientExchange?
     private var secret: UpstreamRoute.Secret?
     /// Describes the last connection that was established.
-    private var opened: ConnectionDetails?
+    private var connectionDetails: ConnectionDetails?
     /// Edits headers for this upstream. Each message gets its own copy of the editor.
     private(set) var headerEditor: HeaderEditor?
     private(set) var isReady = false
@@ -54,7 +54,7 @@ final class UpstreamConnection {
     /// The node already knows that this connection accepts no more transactions.
     private var isEndReported = false
     private(set) var isQuitting = false
-    var assigned: [AssignedTransaction] = []
+    var assignedTransactions: [AssignedTransaction] = []
     var dialogue = DialogueRecorder()
 
     struct ConnectionDetails {
@@ -81,7 +81,7 @@ final class UpstreamConnection {
         self.route = route
         self.deliveries = deliveries
         self.hostname = hostname
-        self.direct = direct
+        self.directTarget = direct
         timeouts = route.upstream.timeouts
         session = ClientSession(ClientSession.Configuration(helo: hostname))
     }
@@ -94,18 +94,22 @@ final class UpstreamConnection {
         let mark = Activity.begin("delivery", of: transaction.message)
         defer { mark.end() }
         injectTrap(at: "delivery", ifNamedIn: transaction.request.recipients.map(\.bytes))
-        assigned.append(AssignedTransaction(transaction: transaction))
+        assignedTransactions.append(AssignedTransaction(transaction: transaction))
         var request = transaction.request
         request.downgrade(for: session.capabilities)
-        request.size? += UInt64(head(of: transaction).count + (headerEditor?.growth ?? 0))
+        request.size? += UInt64(feedbackHeader(of: transaction).count + (headerEditor?.maximumAddedBytes ?? 0))
         dialogue.begin(request.id)
         handle(.begin(request))
     }
 
     func markAttemptCommitted(_ transaction: UInt64) {
         guard let index = index(transaction) else { return }
-        assigned[index].isCommitted = true
-        if assigned[index].isContentDue { sendContent(transaction) } else { finishIfPermitted(transaction) }
+        assignedTransactions[index].isCommitted = true
+        if assignedTransactions[index].isContentDue {
+            sendContent(transaction)
+        } else {
+            sendFinalDotIfPermitted(transaction)
+        }
     }
 
     func interrupt(_ transaction: UInt64) { handle(.refuseFinalDot(transaction)) }
@@ -127,10 +131,10 @@ final class UpstreamConnection {
 
     func run() async {
         await open()
-        guard isReady, let connection, let opened, !hasEnded else {
+        guard isReady, let connection, let connectionDetails, !hasEnded else {
             connection?.close()
             guard !isEndReported else { return }
-            if direct != nil, let failure = directFailure.found {
+            if directTarget != nil, let failure = directFailure.reportableFailure {
                 return deliveries.host.feed(.domainFailed(id, failure))
             }
             let failure = failure ?? UpstreamFailure(stage: .connect, text: "no address could be reached")
@@ -140,7 +144,10 @@ final class UpstreamConnection {
         // Always report 8BITMIME: content is converted to 7 bits here if the upstream lacks it.
         var capabilities = session.capabilities
         capabilities.eightBitMIME = true
-        deliveries.host.feed(.connected(id, capabilities, remote: opened.remote, tls: opened.tls, opened.facts))
+        deliveries.host.feed(
+            .connected(
+                id, capabilities, remote: connectionDetails.remote, tls: connectionDetails.tls, connectionDetails.facts)
+        )
         await runSession(on: connection)
         connection.close()
         reportEnd()
@@ -161,17 +168,19 @@ final class UpstreamConnection {
         await open()
         defer { connection?.close() }
         // Some servers hang up after they have rejected a sender.
-        guard isReady || session.senderReplies.last?.isPermanent == true, let opened else {
+        guard isReady || session.senderReplies.last?.isPermanent == true, let connectionDetails else {
             return .failure(failure ?? UpstreamFailure(stage: .connect, text: "no address could be reached"))
         }
         handle(.quit)
         return .success(
-            CheckedSession(remote: opened.remote, tls: opened.tls, facts: opened.facts, replies: session.senderReplies))
+            CheckedSession(
+                remote: connectionDetails.remote, tls: connectionDetails.tls, facts: connectionDetails.facts,
+                replies: session.senderReplies))
     }
 
     /// Tries the upstream's addresses until a connection is ready for mail.
     private func open() async {
-        if let direct, let exchangers = deliveries.exchangers { return await open(for: direct, exchangers) }
+        if let directTarget, let exchangers = deliveries.exchangers { return await open(for: directTarget, exchangers) }
         let targets: [UpstreamAddresses.Target]
         switch await route.addresses.targets() {
         case .success(let found): targets = found
@@ -209,15 +218,15 @@ final class UpstreamConnection {
         }
     }
 
-    enum Opening { case ready, failed, tlsFailed }
+    enum OpenResult { case ready, failed, tlsFailed }
 
-    func open(_ target: UpstreamAddresses.Target, tls: Upstream.TLSMode) async -> Opening {
+    func open(_ target: UpstreamAddresses.Target, tls: Upstream.TLSMode) async -> OpenResult {
         let upstream = route.upstream
         let opened: Connection
         let began = Clock.instant()
         let source = route.addresses.source(
-            for: target.address, preferring: direct?.sources ?? requestedSource.map { [$0] } ?? [])
-        usedSource = source?.entry
+            for: target.address, preferring: directTarget?.sources ?? requestedSource.map { [$0] } ?? [])
+        usedSource = source?.configuredText
         do throws(ConnectionError) {
             opened = try await Connection.connect(
                 to: target.address, from: source?.address, on: deliveries.host.loop,
@@ -229,14 +238,15 @@ final class UpstreamConnection {
             if upstream.implicitTLS { try await encrypt(opened, target) }
         } catch {
             connection?.close()
-            failure = UpstreamFailure(stage: .connect, text: "\(target.remote): \(error)")
-            directFailure.connecting = error
+            failure = UpstreamFailure(stage: .connect, text: "\(target.displayName): \(error)")
+            directFailure.connectionError = error
             return .failed
         }
-        if direct != nil, deliveries.exchangers?.isRelay(opened.local, target.address) == true {
+        if directTarget != nil, deliveries.exchangers?.isOwnListener(opened.local, target.address) == true {
             opened.close()
             failure = UpstreamFailure(
-                stage: .connect, reply: MailHost.loop(direct?.domain ?? "").reply, text: target.remote)
+                stage: .connect, reply: MailHost.mailLoopFailure(directTarget?.domain ?? "").reply,
+                text: target.displayName)
             return .failed
         }
         let stood = Clock.instant()
@@ -262,7 +272,7 @@ final class UpstreamConnection {
                     handle(.tlsStarted)
                 } catch {
                     opened.close()
-                    failure = UpstreamFailure(stage: .startTLS, text: "\(target.remote): \(error)")
+                    failure = UpstreamFailure(stage: .startTLS, text: "\(target.displayName): \(error)")
                     return .tlsFailed
                 }
             }
@@ -271,14 +281,15 @@ final class UpstreamConnection {
         var facts = ConnectionFacts(
             connect: stood - began, greeting: Clock.instant() - stood,
             certificateExpiry: opened.tls?.peerCertificate?.expiry,
-            certificateNotice: opened.tls?.peerCertificate?.notice ?? .zero,
+            certificateWarningPeriod: opened.tls?.peerCertificate?.expiryWarningPeriod ?? .zero,
             isVerified: opened.tls?.verified ?? false && target.tls?.isSecure ?? true, source: usedSource)
         facts.proof = target.tls?.proof ?? .nothing
-        self.opened = ConnectionDetails(remote: target.remote, tls: UpstreamTLS.displayText(opened.tls), facts: facts)
+        self.connectionDetails = ConnectionDetails(
+            remote: target.displayName, tls: UpstreamTLS.displayText(opened.tls), facts: facts)
         guard isReady else {
             opened.close()
             let text = failure?.text ?? ""
-            failure?.text = "\(target.remote): \(text)"
+            failure?.text = "\(target.displayName): \(text)"
             return .failed
         }
         return .ready
@@ -298,11 +309,12 @@ final class UpstreamConnection {
         defer { connection.whenReadable = nil }
         receive(connection)
         // Report an unresponsive peer only for a fixed upstream: with direct delivery, it is just one domain's MX host.
-        var watchesSilence = direct == nil
-        if watchesSilence { connection.probeWhileIdle() }
+        var watchesSilence = directTarget == nil
+        if watchesSilence { connection.enableKeepalive() }
         while !hasEnded {
             let expiry = secret?.expiry ?? .distantFuture
-            await connection.untilClosed(orAt: min(deadline, expiry, Clock.instant() + UpstreamConnection.pollInterval))
+            await connection.waitUntilClosed(
+                orAt: min(deadline, expiry, Clock.instant() + UpstreamConnection.pollInterval))
             if !connection.isOpen { receive(connection) }
             if !hasEnded, Clock.instant() >= deadline { handleDeadline() }
             if !hasEnded, Clock.instant() >= expiry {
@@ -310,7 +322,7 @@ final class UpstreamConnection {
                 secret = nil
                 deliveries.host.feed(.connectionExpired(id))
             }
-            if watchesSilence, !assigned.isEmpty, connection.isSilent(for: timeouts.connect) {
+            if watchesSilence, !assignedTransactions.isEmpty, connection.isSilent(for: timeouts.connect) {
                 watchesSilence = false
                 deliveries.host.feed(.connectionSilent(id))
             }
@@ -319,14 +331,14 @@ final class UpstreamConnection {
 
     /// Handles an expired deadline: sends the content if it was held back for a commit, and otherwise times out.
     private func handleDeadline() {
-        guard let due = assigned.first(where: \.isContentDue) else { return handle(.timedOut) }
+        guard let due = assignedTransactions.first(where: \.isContentDue) else { return handle(.timedOut) }
         sendContent(due.transaction.request.id, waitsForDisk: false)
     }
 
     private func receive(_ connection: Connection) {
         while !hasEnded {
             switch connection.receiveAvailable() {
-            case .moved: processInput(connection)
+            case .transferred: processInput(connection)
             case .wouldBlock: return
             case _ where isDotWithheld: handle(.connectionEnded("the lease ended before the final dot was sent"))
             case .end: handle(.connectionEnded("closed by the upstream"))
@@ -355,7 +367,7 @@ final class UpstreamConnection {
 
     /// Passes the received bytes to the session, and carries out the resulting actions.
     private func processInput(_ connection: Connection) {
-        let mark = assigned.first.map { Activity.begin("delivery", of: $0.transaction.message) }
+        let mark = assignedTransactions.first.map { Activity.begin("delivery", of: $0.transaction.message) }
         defer { mark?.end() }
         connection.input.withUnreadBytes { bytes in
             dialogue.add(.upstream, bytes)
@@ -363,7 +375,7 @@ final class UpstreamConnection {
         }
         connection.input.consumeAll()
         perform()
-        if let current = assigned.first, !current.isContentSent,
+        if let current = assignedTransactions.first, !current.isContentSent,
             current.transaction.request.recipients.count > UpstreamConnection.progressRecipientThreshold
         {
             deliveries.host.feed(.transactionProgressed(id))
@@ -411,12 +423,14 @@ final class UpstreamConnection {
             connection?.write(session.endOfContent)
             deliveries.host.feed(.dotSent(id))
         case .startTLS: wantsTLS = true
-        case .authenticate(let mechanism, let challenge): answer(challenge, by: mechanism)
+        case .authenticate(let mechanism, let challenge): answerChallenge(challenge, by: mechanism)
         case .ready: isReady = true
         case .wait(let kind):
             deadline = timeouts.limit(kind).map { Clock.instant() + $0 } ?? .distantFuture
         case .finished(let result):
-            if let index = index(result.id) { saveDialogue(of: assigned.remove(at: index).transaction, result) }
+            if let index = index(result.id) {
+                saveDialogue(of: assignedTransactions.remove(at: index).transaction, result)
+            }
             if !result.connectionUsable { isEndReported = true }
             deliveries.host.feed(.transactionEnded(id, result))
         case .failed(let failure): self.failure = failure
@@ -430,26 +444,26 @@ final class UpstreamConnection {
     private func saveDialogue(of transaction: Transaction, _ result: TransactionResult) {
         guard let words = dialogue.end(result.id) else { return }
         deliveries.dialogues.keep(
-            words, of: transaction.message, attempt: transaction.attempt, at: upstream, opened?.remote ?? "",
+            words, of: transaction.message, attempt: transaction.attempt, at: upstream, connectionDetails?.remote ?? "",
             isSmooth: result.recipients.allSatisfy { if case .delivered = $0.outcome { true } else { false } })
     }
 
     /// Computes the SASL response off the loop, because with SCRAM the upstream chooses the iteration count.
-    private func answer(_ challenge: String?, by mechanism: String) {
-        let exchange = login ?? route.exchange(mechanism, secret)
+    private func answerChallenge(_ challenge: String?, by mechanism: String) {
+        let exchange = login ?? route.makeSASLExchange(mechanism, secret)
         login = exchange
         deliveries.host.loop.spawnLocal {
             let (answer, isComplete) = await self.deliveries.host.loginWorker.run {
                 guard let exchange, challenge != nil || exchange.hasInitialResponse else {
                     return (nil as String?, false)
                 }
-                return (exchange.answer(challenge), exchange.isComplete)
+                return (exchange.respond(challenge), exchange.isComplete)
             }
             self.handle(.authenticate(answer, isComplete: isComplete))
         }
     }
 
     func index(_ transaction: UInt64) -> Int? {
-        assigned.firstIndex { $0.transaction.request.id == transaction }
+        assignedTransactions.firstIndex { $0.transaction.request.id == transaction }
     }
 }

@@ -8,28 +8,29 @@ internal import SMTP
 /// Sends a message's content, from memory or piece by piece from disk, and the final dot once the node permits it.
 extension UpstreamConnection {
     private static let chunkSize = 256 << 10
-    private static let shortContent = 16 << 10
+    private static let maximumCoalescedContentSize = 16 << 10
 
     /// The header field that lets the upstream's feedback events identify the message; empty if none is needed.
-    func head(of transaction: Transaction) -> [UInt8] {
+    func feedbackHeader(of transaction: Transaction) -> [UInt8] {
         guard let feedback = route.upstream.feedback else { return [] }
         return Array((feedback.form.field(naming: transaction.message) ?? "").utf8)
     }
 
     func sendContent(_ transaction: UInt64, waitsForDisk: Bool = true) {
         guard let index = index(transaction), let connection else { return }
-        let mark = Activity.begin("delivery", of: assigned[index].transaction.message)
+        let mark = Activity.begin("delivery", of: assignedTransactions[index].transaction.message)
         defer { mark.end() }
-        let content = assigned[index].transaction.content
+        let content = assignedTransactions[index].transaction.content
         // The final dot must wait for the attempt's commit. Delay short content too, to send it in one write with the dot.
-        assigned[index].isContentDue =
-            waitsForDisk && !assigned[index].isCommitted && content.count <= UpstreamConnection.shortContent
+        assignedTransactions[index].isContentDue =
+            waitsForDisk && !assignedTransactions[index].isCommitted
+            && content.count <= UpstreamConnection.maximumCoalescedContentSize
             && content.isInMemory
-        if assigned[index].isContentDue { return }
+        if assignedTransactions[index].isContentDue { return }
         let outgoing = OutgoingContent(
-            isSevenBit: assigned[index].transaction.request.needsSevenBit(for: session.capabilities),
+            isSevenBit: assignedTransactions[index].transaction.request.needsSevenBit(for: session.capabilities),
             isChunked: session.sendsChunks,
-            under: head(of: assigned[index].transaction), editor: headerEditor)
+            under: feedbackHeader(of: assignedTransactions[index].transaction), editor: headerEditor)
         guard content.isInMemory else {
             let scope = ActivityScope(Activity.current)
             deliveries.host.loop.spawnLocal {
@@ -37,8 +38,8 @@ extension UpstreamConnection {
             }
             return
         }
-        for run in content.runs {
-            if let slice = content.inMemory(run) { outgoing.write(slice, to: connection) }
+        for run in content.byteRanges {
+            if let slice = content.cachedBytes(run) { outgoing.write(slice, to: connection) }
         }
         markContentSent(transaction, outgoing, connection)
     }
@@ -46,15 +47,17 @@ extension UpstreamConnection {
     private func markContentSent(_ transaction: UInt64, _ outgoing: OutgoingContent, _ connection: Connection) {
         guard let index = index(transaction) else { return }
         outgoing.finish(on: connection)
-        assigned[index].isContentSent = true
+        assignedTransactions[index].isContentSent = true
         dialogue.annotate("the message")
         handle(.contentSent(transaction, chunks: outgoing.chunkCount))
-        finishIfPermitted(transaction)
+        sendFinalDotIfPermitted(transaction)
     }
 
     /// Once the attempt is committed and the content is sent, asks the node for permission to write the final dot.
-    func finishIfPermitted(_ transaction: UInt64) {
-        guard let index = index(transaction), assigned[index].isCommitted, assigned[index].isContentSent else { return }
+    func sendFinalDotIfPermitted(_ transaction: UInt64) {
+        guard let index = index(transaction), assignedTransactions[index].isCommitted,
+            assignedTransactions[index].isContentSent
+        else { return }
         handle(
             deliveries.host.permitsFinalDot(transaction) ? .permitFinalDot(transaction) : .refuseFinalDot(transaction))
     }
@@ -65,8 +68,8 @@ extension UpstreamConnection {
     ) async {
         await deliveries.host.waitUntilWritten(content)
         guard index(transaction) != nil else { return }
-        for run in content.runs {
-            if let slice = content.inMemory(run) {
+        for run in content.byteRanges {
+            if let slice = content.cachedBytes(run) {
                 outgoing.write(slice, to: connection)
                 continue
             }
@@ -79,7 +82,7 @@ extension UpstreamConnection {
                 guard index(transaction) != nil else { return }
                 guard case .success(let piece) = piece else {
                     if case .failure(let error) = piece, let index = index(transaction) {
-                        let message = assigned[index].transaction.message
+                        let message = assignedTransactions[index].transaction.message
                         deliveries.host.feed(.unreadable(content.journal, message, reason: error.description))
                     }
                     // Closing the connection is the only way to abort a partly sent message.
@@ -87,14 +90,14 @@ extension UpstreamConnection {
                 }
                 outgoing.write(piece[...], to: connection)
                 done += count
-                guard await flushed(connection) else { return }
+                guard await flushOutput(connection) else { return }
             }
         }
         markContentSent(transaction, outgoing, connection)
     }
 
     /// Waits for the output to drain. Returns false after a timeout or a connection error.
-    private func flushed(_ connection: Connection) async -> Bool {
+    private func flushOutput(_ connection: Connection) async -> Bool {
         do throws(ConnectionError) {
             try await connection.flush(deadline: Clock.instant() + route.upstream.timeouts.data)
             // The timeout restarts with each piece that the upstream accepts.

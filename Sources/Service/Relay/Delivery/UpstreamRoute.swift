@@ -50,7 +50,7 @@ final class UpstreamRoute {
         return known.map(\.rawValue)
     }
 
-    func exchange(_ mechanism: String, _ secret: Secret?) -> ClientExchange? {
+    func makeSASLExchange(_ mechanism: String, _ secret: Secret?) -> ClientExchange? {
         guard let login = upstream.login, let secret, let mechanism = ClientExchange.Mechanism(rawValue: mechanism)
         else { return nil }
         return ClientExchange(mechanism, user: login.user, secret: secret.text)
@@ -62,19 +62,19 @@ final class UpstreamRoute {
     func secret(replacing rejected: Secret? = nil) async throws(UpstreamFailure) -> Secret? {
         guard let tokens else {
             guard let file = upstream.login?.files.first else { return nil }
-            return try await read(file.path)
+            return try await readSecret(file.path)
         }
         do throws(TokenRequest.Failure) {
             let token = try await tokens.token(replacing: rejected?.text)
             return Secret(text: token.text, expiry: token.expiry)
         } catch {
             throw UpstreamFailure(
-                stage: .login, text: "no OAuth token: \(error.text)", isAboutAccess: error.isPermanent)
+                stage: .login, text: "no OAuth token: \(error.text)", isLoginNegotiationFailure: error.isPermanent)
         }
     }
 
     /// Reads the secret file at each login, so a change needs no reload. If that fails, the last secret is used.
-    private func read(_ path: String) async throws(UpstreamFailure) -> Secret? {
+    private func readSecret(_ path: String) async throws(UpstreamFailure) -> Secret? {
         let found = await host.reader.run { Result { () throws(SecretFile.Refusal) in try SecretFile.readText(path) } }
         switch found {
         case .success(let bytes):
@@ -86,7 +86,9 @@ final class UpstreamRoute {
                     [.init("upstream", upstream.name), .init("reason", error.text)])
             }
             fileFailure = error
-            guard lastSecret != nil else { throw UpstreamFailure(stage: .login, text: error.text, isAboutAccess: true) }
+            guard lastSecret != nil else {
+                throw UpstreamFailure(stage: .login, text: error.text, isLoginNegotiationFailure: true)
+            }
         }
         return lastSecret
     }

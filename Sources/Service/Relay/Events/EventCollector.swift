@@ -12,7 +12,7 @@ internal import Synchronization
 /// Reads the committed frames of the journals that this node owns, and stores their events (`events.md`, 'Collection').
 // Sendable: `readers` is confined to `thread`.
 final class EventCollector: @unchecked Sendable {
-    private static let interval = 0.5
+    private static let pollSeconds = 0.5
     /// How long a failing event store is retried before events are dropped. Uncollected journals would otherwise fill the disk.
     private static let retryPeriod = Duration.seconds(30)
 
@@ -21,7 +21,7 @@ final class EventCollector: @unchecked Sendable {
     private let erasures: Erasures
     private let thread = WorkThread("events")
     private let sleeper = Sleeper("event-timer")
-    private let isCurrent = Atomic(false)
+    private let isCaughtUp = Atomic(false)
     private var readers: [JournalID: JournalEventReader] = [:]
 
     init(_ host: NodeHost, _ log: EventLog, erasures: Erasures) {
@@ -30,7 +30,7 @@ final class EventCollector: @unchecked Sendable {
 
     /// Sets whether this node has caught up with its peers' event logs, which record how far each journal has been collected. While
     /// the node is behind, collection pauses for at most `retryPeriod`, to avoid storing events twice.
-    func setCurrent(_ value: Bool) { isCurrent.store(value, ordering: .relaxed) }
+    func setCaughtUp(_ value: Bool) { isCaughtUp.store(value, ordering: .relaxed) }
 
     func stop() { thread.stop() }
 
@@ -40,11 +40,11 @@ final class EventCollector: @unchecked Sendable {
         var failingSince: Instant?
         var lastCurrent = Clock.instant()
         while !Task.isCancelled {
-            if isCurrent.load(ordering: .relaxed) { lastCurrent = Clock.instant() }
+            if isCaughtUp.load(ordering: .relaxed) { lastCurrent = Clock.instant() }
             var hasMore = false
-            if isCurrent.load(ordering: .relaxed) || Clock.instant() - lastCurrent > EventCollector.retryPeriod {
+            if isCaughtUp.load(ordering: .relaxed) || Clock.instant() - lastCurrent > EventCollector.retryPeriod {
                 let journals = await host.loop.perform { () -> [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] in
-                    host.eventHost?.followWebhooks()
+                    host.eventHost?.syncWebhookSenders()
                     return host.isStopped ? [] : host.withNode { $0.journalsToCollect() }
                 }
                 await thread.run {
@@ -57,7 +57,7 @@ final class EventCollector: @unchecked Sendable {
                     hasMore = hasMore || end < range.upperBound
                 }
             }
-            if !hasMore { await sleeper.sleep(seconds: EventCollector.interval) }
+            if !hasMore { await sleeper.sleep(seconds: EventCollector.pollSeconds) }
         }
     }
 
@@ -74,7 +74,8 @@ final class EventCollector: @unchecked Sendable {
             webhooks: log.webhooks, reportingUpstreams: host.eventSettings.withLock { $0.reportingUpstreams },
             quarantine: host.quarantine)
         let read = await thread.run { [self, cursor, files = host.disk.files] () -> JournalEventReader.Step in
-            var reader = readers.removeValue(forKey: id) ?? JournalEventReader(id, epoch: epoch, stored: cursor)
+            var reader =
+                readers.removeValue(forKey: id) ?? JournalEventReader(id, epoch: epoch, alreadyStoredOffset: cursor)
             defer { readers[id] = reader }
             guard let file = files[id] else { return .init(end: range.upperBound) }
             do throws(DatabaseError) { try erasures.load() } catch {

@@ -29,11 +29,11 @@ package final class EventHost: @unchecked Sendable {
     private let collector: EventCollector
     private let sleeper = Sleeper("event-upkeep")
     private let senders = Mutex<[String: (webhook: Webhook, sender: WebhookSender, task: Task<Void, Never>)]>([:])
-    private let senderNames = Mutex<[String]>([])
+    private let sendingNodeNames = Mutex<[String]>([])
     private let webhookProblems = Mutex<[Problem]>([])
     private var tasks: [Task<Void, Never>] = []
-    private var recordChanges: UInt64?
-    private var isAnnounced = false
+    private var seenWebhookChangeCount: UInt64?
+    private var isAnnouncedAsSender = false
 
     init(_ host: NodeHost, erasures: Erasures) {
         (self.host, directory) = (host, "\(host.dataPath)/\(StoreChannel.events)")
@@ -47,18 +47,18 @@ package final class EventHost: @unchecked Sendable {
 
     func start() {
         let host = host
-        followWebhooks()
+        syncWebhookSenders()
         host.loop.spawnLocal {
             repeat {
                 await self.link.tick()
-                self.followWebhooks()
-                self.review()
+                self.syncWebhookSenders()
+                self.updateReadiness()
             } while await host.pause(StoreHost.tickInterval)
         }
         tasks = [
             Task(executorPreference: TaskPool.shared) { [collector] in await collector.run() },
             Task(executorPreference: TaskPool.shared) { [self, host] in await runUpkeep(host) },
-            Task(executorPreference: TaskPool.shared) { [log, mail = host.mail] in await mail?.follow(log) },
+            Task(executorPreference: TaskPool.shared) { [log, mail = host.historyFollower] in await mail?.follow(log) },
         ]
     }
 
@@ -72,27 +72,27 @@ package final class EventHost: @unchecked Sendable {
     // MARK: Webhooks
 
     /// Starts and stops webhook senders to match the webhooks in the cluster records.
-    func followWebhooks() {
+    func syncWebhookSenders() {
         let changes = host.withNode { $0.recordChanges(ofKind: Node.webhookKind) }
-        guard changes != recordChanges else { return }
-        recordChanges = changes
+        guard changes != seenWebhookChangeCount else { return }
+        seenWebhookChangeCount = changes
         let webhooks = host.withNode { $0.records(prefix: Webhook.recordPrefix, at: Clock.now()) }.compactMap {
             Webhook($0)
         }
         log.webhooks = webhooks
         let writer = host.log
         let environment = WebhookSender.Environment(
-            node: host.withNode { $0.replica.node }, senders: { [self] in senderNames.withLock { $0 } },
-            failed: { writer.log("webhook-failed", .warning, [.init("webhook", $0), .init("reason", $1)]) },
-            dropped: { writer.log("webhook-dropped", .error, [.init("webhook", $0), .init("events", String($1))]) })
+            node: host.withNode { $0.replica.node }, eligibleNodes: { [self] in sendingNodeNames.withLock { $0 } },
+            onFailure: { writer.log("webhook-failed", .warning, [.init("webhook", $0), .init("reason", $1)]) },
+            onDrop: { writer.log("webhook-dropped", .error, [.init("webhook", $0), .init("events", String($1))]) })
         senders.withLock { [log] senders in
             for (backlog, old) in senders where !webhooks.contains(old.webhook) {
                 old.task.cancel()
                 senders[backlog] = nil
             }
-            for webhook in webhooks where senders[webhook.backlog] == nil {
+            for webhook in webhooks where senders[webhook.backlogCollection] == nil {
                 let sender = WebhookSender(webhook, log, environment)
-                senders[webhook.backlog] = (
+                senders[webhook.backlogCollection] = (
                     webhook, sender, Task(executorPreference: TaskPool.shared) { await sender.run() }
                 )
             }
@@ -106,14 +106,14 @@ package final class EventHost: @unchecked Sendable {
     private var livePeers: Set<String> { Set(host.livePeers.map(\.node)) }
 
     /// Enables event collection and webhooks once this node has caught up with its peers' event logs, so as not to redo their work.
-    private func review() {
+    private func updateReadiness() {
         let (status, live) = (log.store.status, livePeers)
         let isCurrent = link.hasFetchedAll && 2 * (live.count + 1) > host.peerNames.count + 1
-        collector.setCurrent(isCurrent)
+        collector.setCaughtUp(isCurrent)
         log.flush()
         let canSend = isCurrent && status.writeFailure == nil && status.readFailure == nil
-        if canSend != isAnnounced { host.feed(.describe(EventHost.gossipKey, canSend ? [1] : [])) }
-        isAnnounced = canSend
+        if canSend != isAnnouncedAsSender { host.feed(.describe(EventHost.gossipKey, canSend ? [1] : [])) }
+        isAnnouncedAsSender = canSend
         guard !log.webhooks.isEmpty else { return }
         let others = host.withNode { node in
             node.live(at: Clock.now()).filter {
@@ -121,7 +121,7 @@ package final class EventHost: @unchecked Sendable {
             }
         }
         let names = canSend ? Set(others.map(\.node) + [host.withNode { $0.replica.node }]).sorted() : []
-        senderNames.withLock { $0 = names }
+        sendingNodeNames.withLock { $0 = names }
     }
 
     // MARK: Upkeep
@@ -133,7 +133,7 @@ package final class EventHost: @unchecked Sendable {
             // Use at most a tenth of the disk, because the queue has priority.
             let room = min(settings.maximumSize.bytes, DiskSpace(at: directory).map { $0.total.bytes / 10 } ?? .max)
             do throws(DatabaseError) {
-                try await reviewWebhooks()
+                try await updateWebhookProblems()
                 isBusy = try await log.trim(retention: settings.retention, maximumSize: room)
                 try await log.index.catchUp()
             } catch {
@@ -145,7 +145,7 @@ package final class EventHost: @unchecked Sendable {
         }
     }
 
-    private func reviewWebhooks() async throws(DatabaseError) {
+    private func updateWebhookProblems() async throws(DatabaseError) {
         var found: [Problem] = []
         for webhook in log.webhooks {
             let (state, due) = try await log.state(of: webhook)

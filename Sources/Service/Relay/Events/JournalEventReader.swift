@@ -27,32 +27,32 @@ struct JournalEventReader {
 
     private static let eventsPerStep = 10_000
     /// After this many failed reads at one offset, the rest of the step's frames are skipped.
-    private static let attempts = 6
+    private static let maximumReadAttempts = 6
 
     let epoch: UInt64
     private(set) var position: UInt64 = 0
     private let journal: JournalID
-    /// The journal's previous owner stored the events up to this offset. Earlier frames are read only to fill `accepts`.
-    private let stored: UInt64
+    /// The journal's previous owner stored the events up to this offset. Earlier frames are read only to fill `acceptFrameRanges`.
+    private let alreadyStoredOffset: UInt64
     /// The journal range of the accept frame of each message that may still have outcomes.
-    private var accepts: [MessageID: Range<UInt64>] = [:]
+    private var acceptFrameRanges: [MessageID: Range<UInt64>] = [:]
     /// A cache of the messages from this step and the previous one, since most outcomes follow soon after acceptance.
-    private var recent: [MessageID: AcceptedMessage] = [:]
-    private var older: [MessageID: AcceptedMessage] = [:]
+    private var currentStepMessages: [MessageID: AcceptedMessage] = [:]
+    private var previousStepMessages: [MessageID: AcceptedMessage] = [:]
     /// Recipients whose mail was resent after the first `250` had already been published as a delivery event.
-    private var announced: [MessageID: Set<UInt32>] = [:]
-    private var failures = 0
+    private var recipientsReportedDelivered: [MessageID: Set<UInt32>] = [:]
+    private var failureCount = 0
 
-    init(_ journal: JournalID, epoch: UInt64, stored: UInt64) {
-        (self.journal, self.epoch, self.stored) = (journal, epoch, stored)
+    init(_ journal: JournalID, epoch: UInt64, alreadyStoredOffset: UInt64) {
+        (self.journal, self.epoch, self.alreadyStoredOffset) = (journal, epoch, alreadyStoredOffset)
     }
 
     mutating func read(_ file: OpenJournal, upTo end: UInt64, _ policy: Policy) -> Step {
-        (older, recent) = (recent, [:])
+        (previousStepMessages, currentStepMessages) = (currentStepMessages, [:])
         var step = Step(end: end)
         // Skip the compacted range, which had no events left to collect.
         if position < file.layout.tail {
-            position = file.layout.stored(position..<file.layout.tail + 1)[0].range.lowerBound
+            position = file.layout.storedExtents(position..<file.layout.tail + 1)[0].range.lowerBound
         }
         do {
             let scan = try scanJournal(
@@ -60,10 +60,10 @@ struct JournalEventReader {
                 read: { try file.read(at: $0, count: $1) },
                 frame: { frame in
                     // Track quarantined messages too, because they produce events again after their release.
-                    if case .accept(let accept) = frame.record, accept.concerns == nil {
-                        accepts[accept.id] = frame.offset..<frame.end
+                    if case .accept(let accept) = frame.record, accept.originalMessageID == nil {
+                        acceptFrameRanges[accept.id] = frame.offset..<frame.end
                     }
-                    try policy.quarantine.read(frame.record.message, stage: "events") {
+                    try policy.quarantine.runUnlessQuarantined(frame.record.message, stage: "events") {
                         injectTrap(at: "events", ifNamedIn: frame.acceptedRecipients)
                         step.events += try events(of: frame, in: file, policy)
                     }
@@ -76,9 +76,9 @@ struct JournalEventReader {
         } catch {
             if !(error is StopScanning) { step.failure = "\(error)" }
         }
-        failures = step.failure == nil ? 0 : failures + 1
-        if failures >= JournalEventReader.attempts {
-            (step.lostBytes, position, failures) = (end - min(end, position), end, 0)
+        failureCount = step.failure == nil ? 0 : failureCount + 1
+        if failureCount >= JournalEventReader.maximumReadAttempts {
+            (step.lostBytes, position, failureCount) = (end - min(end, position), end, 0)
         }
         step.end = min(position, end)
         return step
@@ -87,20 +87,22 @@ struct JournalEventReader {
     private mutating func events(of frame: ScannedFrame, in file: OpenJournal, _ policy: Policy) throws -> [MailEvent] {
         switch frame.record {
         case .resend(let command, let upstream) where !policy.reportingUpstreams.contains(upstream):
-            announced[command.message, default: []].formUnion(command.recipients)
+            recipientsReportedDelivered[command.message, default: []].formUnion(command.recipients)
             return []
-        case .accept(let accept) where accept.concerns == nil:
-            guard frame.offset >= stored, let message = try message(of: frame, in: file, policy) else { return [] }
-            recent[accept.id] = message
+        case .accept(let accept) where accept.originalMessageID == nil:
+            guard frame.offset >= alreadyStoredOffset, let message = try message(of: frame, in: file, policy) else {
+                return []
+            }
+            currentStepMessages[accept.id] = message
             return message.acceptedEvents
-        case .outcome(var outcome) where frame.offset >= stored:
+        case .outcome(var outcome) where frame.offset >= alreadyStoredOffset:
             guard let message = try message(outcome.message, in: file, policy) else { return [] }
             let isFinal = outcome.results.allSatisfy {
-                [.delivered, .failed, .expired].contains($0.status) && !$0.isKept
+                [.delivered, .failed, .expired].contains($0.status) && !$0.isKeptForResend
             }
             let own = outcome.results.count { $0.recipient < message.recipients.count }
-            if isFinal, own == message.recipients.count { accepts[outcome.message] = nil }
-            if let announced = announced[outcome.message] {
+            if isFinal, own == message.recipients.count { acceptFrameRanges[outcome.message] = nil }
+            if let announced = recipientsReportedDelivered[outcome.message] {
                 outcome.results.removeAll { $0.status == .delivered && announced.contains($0.recipient) }
             }
             return message.events(
@@ -108,22 +110,22 @@ struct JournalEventReader {
                 cause: MailEvent.Cause.init)
         case .checkpoint(let retained):
             let retained = Set(retained)
-            accepts = accepts.filter { retained.contains($0.key) }
-            announced = announced.filter { retained.contains($0.key) }
+            acceptFrameRanges = acceptFrameRanges.filter { retained.contains($0.key) }
+            recipientsReportedDelivered = recipientsReportedDelivered.filter { retained.contains($0.key) }
             return []
         default: return []
         }
     }
 
     private mutating func message(_ id: MessageID, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
-        if let known = recent[id] ?? older[id] { return known }
-        guard let place = accepts[id] else { return nil }
+        if let known = currentStepMessages[id] ?? previousStepMessages[id] { return known }
+        guard let place = acceptFrameRanges[id] else { return nil }
         var found: AcceptedMessage?
         _ = try scanJournal(
             journal, from: place.lowerBound, length: place.upperBound, afterDamage: .stop,
             read: { try file.read(at: $0, count: $1) }, frame: { found = try message(of: $0, in: file, policy) })
         // Cache it. Otherwise a message with many recipients is decoded again for each of its many `outcome` frames.
-        recent[id] = found
+        currentStepMessages[id] = found
         return found
     }
 
@@ -133,7 +135,7 @@ struct JournalEventReader {
         let webhooks = policy.webhooks.lazy.filter { [user = accept.user] in $0.covers(user: user) }
         guard !webhooks.isEmpty || !StoredField.events.values(in: accept.headerFields).isEmpty else { return nil }
         let echoed = webhooks.map(\.format.echoedHeaders).max() ?? EchoedHeaders.none
-        return AcceptedMessage(accept, start: echoed == .none ? [] : try file.start(of: frame), echoing: echoed)
+        return AcceptedMessage(accept, start: echoed == .none ? [] : try file.contentPrefix(of: frame), echoing: echoed)
     }
 }
 
@@ -145,7 +147,8 @@ extension MailEvent.Cause {
         } else if result.reply == Unsubscription.refusal.text {
             self = .unsubscribe
         } else {
-            self = text.contains(bytes: "(\(Suppression.Cause.complaint.words))") ? .complaint : .suppression
+            self =
+                text.contains(bytes: "(\(Suppression.Cause.complaint.descriptionPhrase))") ? .complaint : .suppression
         }
     }
 

@@ -23,7 +23,7 @@ extension RelayHandle {
             guard let store = host.store, let events = host.eventHost, let unsubscriptions = host.unsubscriptions
             else { return nil }
             // A command may have added a webhook just now.
-            events.followWebhooks()
+            events.syncWebhookSenders()
             return EventServices(log: events.log, unsubscriptions: unsubscriptions, trackingKeys: store.trackingKeys)
         }
     }
@@ -33,7 +33,7 @@ extension NodeHost {
     /// Stores upstreams' reports in the event log or, before cluster version 2, only in this node's history. Returns the reason for
     /// a failure, or nil on success.
     func record(_ reports: [MatchedReport], on node: String) async -> String? {
-        let (log, mail) = await loop.perform { (self.eventHost?.log, self.mail) }
+        let (log, mail) = await loop.perform { (self.eventHost?.log, self.historyFollower) }
         let (policy, reporting) = eventSettings.withLock { ($0.recipients, $0.reportingUpstreams) }
         let events = reports.map { report in
             var event = MailEvent(report.record, user: report.user, node: node)
@@ -45,7 +45,7 @@ extension NodeHost {
                 && report.notes.contains { $0.kind == .resent && !reporting.contains($0.upstream) }
             // Senders must not learn of the archive copy.
             let isArchive = policy.isArchive(Address(parsed: report.record.recipient))
-            let isDoubtful = event.kind == .unsubscribed && !report.isCertain
+            let isDoubtful = event.kind == .unsubscribed && !report.isRecipientVerified
             if interceptRepeat || isDoubtful || isArchive || report.record.isSuperseded || report.event.isUnattributed {
                 event.kind = .relayed
             }
@@ -77,7 +77,7 @@ extension MailEvent {
             }
         self.init(
             kind, of: MessageFacts(record.message, user: user, flags: .partial),
-            to: String(decoding: record.recipient, as: UTF8.self), at: record.heard,
+            to: String(decoding: record.recipient, as: UTF8.self), at: record.receivedAt,
             serial: kind == .deferred ? MailEvent.serial(of: record.eventID + text) : 1)
         (upstream, code, enhanced, reply) = (
             record.upstream, record.code ?? 0, record.enhanced?.description ?? "", text
@@ -86,16 +86,16 @@ extension MailEvent {
         (report.source, report.host, report.node) = (record.source, record.remoteHost, node)
         report.isSuperseded = record.isSuperseded
         self.report = report
-        if kind == .unsubscribed { detail = MailingList.all }
+        if kind == .unsubscribed { detail = MailingList.wildcardName }
         guard kind == .bounced else { return }
         cause = Cause(of: record)
-        if record.cause?.isRemembered == true { self.kind = .suppressed }
+        if record.cause?.isProviderSuppression == true { self.kind = .suppressed }
     }
 }
 
 extension MailEvent.Cause {
     fileprivate init(of bounce: FeedbackRecord) {
-        let hasReply = bounce.cause?.readsReply(hasCodes: bounce.code != nil || bounce.enhanced != nil) ?? true
+        let hasReply = bounce.cause?.dependsOnReplyText(hasCodes: bounce.code != nil || bounce.enhanced != nil) ?? true
         switch bounce.cause {
         case .earlierBounce: self = .suppression
         case .earlierComplaint: self = .complaint

@@ -8,23 +8,23 @@ internal import Synchronization
 /// Finds the delivery that a report is about: in the index of this node's deliveries, or else in the message history.
 extension FeedbackRecorder {
     /// A transaction without a result is forgotten after this time, the longest wait for the reply to the final dot.
-    static let longestTransaction = Duration.minutes(10)
+    static let maximumTransactionDuration = Duration.minutes(10)
 
-    func find(_ event: ReportedEvent, _ upstream: String) -> SentIndex.Sent? {
+    func find(_ event: ReportedEvent, _ upstream: String) -> SentIndex.SentDelivery? {
         let (address, now) = (Array(event.recipient.utf8), Clock.wall())
-        var names: [SentIndex.Name] = []
+        var names: [SentIndex.LookupKey] = []
         if let tag = event.tag {
             if let index = tag.recipient { names.append(.index(tag.message, index)) }
             names.append(.message(tag.message))
             // The recipient is unknown, so try every index: any delivery of the message identifies its node and journal.
             if event.isUnattributed { names += (0..<ReceivedReport.maximumRecipients).map { .index(tag.message, $0) } }
         }
-        if let id = event.sentID { names.append(.message(id)) }
+        if let id = event.batonMessageID { names.append(.message(id)) }
         if !event.remoteID.isEmpty {
             names += [.remoteID(event.remoteID, upstream: upstream), .transaction(event.remoteID, upstream: upstream)]
         }
         if !event.messageID.isEmpty { names.append(.messageID(event.messageID, upstream: upstream)) }
-        return state.withLock { state -> SentIndex.Sent? in
+        return state.withLock { state -> SentIndex.SentDelivery? in
             for name in names {
                 if let sent = state.index.find(name, to: address, at: now) { return sent }
             }
@@ -33,8 +33,10 @@ extension FeedbackRecorder {
     }
 
     /// Like `find`, but also searches the history for other nodes' deliveries. Waits up to a second for an outstanding `250`.
-    func search(_ events: [ReportedEvent], _ upstream: String) async -> [(sent: SentIndex.Sent?, isInFlight: Bool)] {
-        func findAll() -> [(sent: SentIndex.Sent?, isInFlight: Bool)] {
+    func search(_ events: [ReportedEvent], _ upstream: String) async -> [(
+        sent: SentIndex.SentDelivery?, isInFlight: Bool
+    )] {
+        func findAll() -> [(sent: SentIndex.SentDelivery?, isInFlight: Bool)] {
             events.map { event in
                 if let sent = find(event, upstream) { return (sent, false) }
                 // Look again, because the transaction may have ended in between.
@@ -46,14 +48,14 @@ extension FeedbackRecorder {
             guard (try? await Task.sleep(for: .milliseconds(50))) != nil else { break }
             found = findAll()
         }
-        let byTransaction = namesTransactions(upstream)
+        let byTransaction = reportsPerTransaction(upstream)
         let queries = found.indices.filter { found[$0].sent == nil && !found[$0].isInFlight }
             .flatMap { index in
                 events[index].queries(byTransaction: byTransaction, at: Clock.wall()).map { (index: index, query: $0) }
             }
-        guard !queries.isEmpty, mail.isKept else { return found }
+        guard !queries.isEmpty, historyFollower.isEnabled else { return found }
         // The history may lag, but that is harmless: unmatched reports are deferred while the sending node is unreachable.
-        let rows = await lookUp { history throws(DatabaseError) in try history.find(each: queries.map(\.query)) }
+        let rows = await queryHistory { history throws(DatabaseError) in try history.find(each: queries.map(\.query)) }
         for ((index, query), rows) in zip(queries, rows ?? []) where found[index].sent == nil {
             // A row that matches Baton's message id need not show a delivery: the outcome may have been lost with the sending node.
             let row = rows.first { row in
@@ -64,27 +66,28 @@ extension FeedbackRecorder {
                 return resend != nil || row.state == .delivered && row.upstream == upstream
             }
             found[index].sent = row.map {
-                SentIndex.Sent(
-                    message: $0.id, journal: nil, recipient: Int($0.recipient), at: $0.changed, isOwn: false,
+                SentIndex.SentDelivery(
+                    message: $0.id, journal: nil, recipient: Int($0.recipientIndex), at: $0.changedAt,
+                    isSentByThisNode: false,
                     user: $0.user)
             }
             if let row, row.size > 0, row.address != canonicalAddress(events[index].recipient) {
-                found[index].sent?.spelling = Array(row.address.utf8)
+                found[index].sent?.submittedAddress = Array(row.address.utf8)
             }
         }
         return found
     }
 
-    private func namesTransactions(_ upstream: String) -> Bool {
-        settings.withLock { $0.forms[upstream]?.namesTransactions == true }
+    private func reportsPerTransaction(_ upstream: String) -> Bool {
+        settings.withLock { $0.formatsByUpstream[upstream]?.reportsPerTransaction == true }
     }
 
     private func isInFlight(_ event: ReportedEvent, _ upstream: String) -> Bool {
-        let (message, address) = (event.tag?.message ?? event.sentID, canonicalAddress(event.recipient))
-        let isAnyRecipient = address.isEmpty && namesTransactions(upstream)
+        let (message, address) = (event.tag?.message ?? event.batonMessageID, canonicalAddress(event.recipient))
+        let isAnyRecipient = address.isEmpty && reportsPerTransaction(upstream)
         let (all, now) = (state.withLock { $0.inFlight }, Clock.instant())
         return all.contains { key, flight in
-            guard flight.upstream == upstream, now - flight.since < FeedbackRecorder.longestTransaction else {
+            guard flight.upstream == upstream, now - flight.since < FeedbackRecorder.maximumTransactionDuration else {
                 return false
             }
             return message.map { $0 == key.message } ?? (isAnyRecipient || canonicalAddress(flight.address) == address)
@@ -92,12 +95,12 @@ extension FeedbackRecorder {
     }
 
     /// Queries the history. On failure it logs and returns nil, because reports must be recorded even without the history.
-    func lookUp<Value: Sendable>(_ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value) async
+    func queryHistory<Value: Sendable>(_ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value) async
         -> Value?
     {
-        await lookups.run { [mail] in
+        await lookupThread.run { [historyFollower] in
             var value: Value?
-            mail.log.catchingHistoryFailure { value = try work(mail.history) }
+            historyFollower.log.catchingHistoryFailure { value = try work(historyFollower.history) }
             return value
         }
     }
@@ -113,13 +116,13 @@ extension ReportedEvent {
             return [query]
         }
         if let index = tag?.recipient {
-            query.recipients = [UInt32(clamping: index)]
+            query.recipientIndices = [UInt32(clamping: index)]
         } else if let (local, domain) = recipient.split(atLast: "@"), !local.isEmpty, !domain.isEmpty {
             query.to = recipient
         } else if !isUnattributed {
             return []
         }
-        if let id = (tag?.message ?? sentID)?.ulid {
+        if let id = (tag?.message ?? batonMessageID)?.ulid {
             (query.ids, query.since, query.until) = (id...id, id.time, id.time)
             return [query]
         }

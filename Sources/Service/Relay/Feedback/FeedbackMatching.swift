@@ -14,8 +14,8 @@ extension FeedbackRecorder {
     package func record(
         _ events: [ReportedEvent], upstream: String, source: String, header: [UInt8] = [], quote: String? = nil
     ) async -> RecordingResult {
-        let batch = Batch(upstream: upstream, source: source, header: header, quote: quote)
-        var own: [(ReportedEvent, SentIndex.Sent?)] = []
+        let batch = BatchContext(upstream: upstream, source: source, header: header, bounceText: quote)
+        var own: [(ReportedEvent, SentIndex.SentDelivery?)] = []
         var others: [ReportedEvent] = []
         for event in events {
             // Always ask the peers about a tagged bounce: a peer may have notified the sender while this node was down.
@@ -29,42 +29,46 @@ extension FeedbackRecorder {
         // Nodes of 0.3.0 refuse a whole request that contains an unsubscribe.
         let groups = [others.filter { $0.kind != .unsubscribed }, others.filter { $0.kind == .unsubscribed }]
         for part in groups.flatMap(batch.parts) { taken.add(await recordWithPeers(part, batch)) }
-        count("unmatched", at: upstream, taken.unmatched)
+        countEvent("unmatched", at: upstream, taken.unmatched)
         if taken.unmatched == events.count {
             monitor.recordUnmatched(events.map(\.recipient), at: upstream, Clock.instant())
         }
         return taken
     }
 
-    struct Batch: Sendable {
+    struct BatchContext: Sendable {
         var upstream: String
         var source: String
         var header: [UInt8]
-        var quote: String?
+        var bounceText: String?
 
-        func record(_ event: ReportedEvent, of message: MessageID, _ sent: SentIndex.Sent? = nil) -> FeedbackRecord {
+        func record(_ event: ReportedEvent, of message: MessageID, _ sent: SentIndex.SentDelivery? = nil)
+            -> FeedbackRecord
+        {
             // A delivery without a `spelling` went to an ASCII address.
             let isRespelled = sent != nil && event.recipient.utf8.contains { $0 >= 0x80 }
             let reported = isRespelled ? canonicalAddress(event.recipient) : event.recipient
             return FeedbackRecord(
-                message: message, recipient: sent?.spelling ?? Array(reported.utf8), upstream: upstream, event: event,
-                heard: Clock.wall(), source: source)
+                message: message, recipient: sent?.submittedAddress ?? Array(reported.utf8), upstream: upstream,
+                event: event,
+                receivedAt: Clock.wall(), source: source)
         }
 
-        func question(_ verb: PeerFeedback.Verb, _ events: [ReportedEvent]) -> PeerFeedback.Question {
+        func peerRequest(_ verb: PeerFeedback.Verb, _ events: [ReportedEvent]) -> PeerFeedback.Request {
             // Only the recording node needs the header, for the bounce that it writes.
-            PeerFeedback.Question(
+            PeerFeedback.Request(
                 verb: verb, upstream: upstream, source: source, events: events.map { WireEvent($0) },
                 header: verb == .record ? String(decoding: header, as: UTF8.self) : "",
-                quote: verb == .record ? quote : nil)
+                quote: verb == .record ? bounceText : nil)
         }
 
         /// Splits the events so that each part fits into one peer request.
         func parts(of events: [ReportedEvent]) -> [[ReportedEvent]] {
             var (parts, rest) = ([[ReportedEvent]](), events[...])
             while !rest.isEmpty {
-                var some = Array(rest.prefix(PeerFeedback.batch))
-                while some.count > 1, PeerFeedback.encode(question(.record, some)).count > PeerFeedback.maximumBytes {
+                var some = Array(rest.prefix(PeerFeedback.maximumEventsPerRequest))
+                while some.count > 1, PeerFeedback.encode(peerRequest(.record, some)).count > PeerFeedback.maximumBytes
+                {
                     some.removeLast(some.count / 2)
                 }
                 rest = rest.dropFirst(some.count)
@@ -77,23 +81,23 @@ extension FeedbackRecorder {
     // MARK: Peers
 
     /// Asks all nodes to match the events. `mayKnow` is true if a node did not respond or is still loading its index.
-    private func askNodes(about events: [ReportedEvent], _ batch: Batch, searches: Bool) async
+    private func askNodes(about events: [ReportedEvent], _ batch: BatchContext, searches: Bool) async
         -> (matches: [(node: String, matches: [PeerFeedback.Match])], mayKnow: Bool)
     {
         var mayKnow = state.withLock { $0.deliveriesDuringLoad != nil }
         var matches = [(node: localNode, matches: await self.matches(events, batch, searches: searches))]
-        var question = batch.question(.match, events)
+        var question = batch.peerRequest(.match, events)
         question.searches = searches
         let answers = await state.withLock { $0.peers }?.askAll(PeerFeedback.encode(question))
         for (node, body) in answers?.answers ?? [] {
-            let theirs = PeerFeedback.decode(body, as: PeerFeedback.Answer.self)?.matches ?? []
+            let theirs = PeerFeedback.decode(body, as: PeerFeedback.Response.self)?.matches ?? []
             if theirs.count == events.count { matches.append((node, theirs)) } else { mayKnow = true }
         }
         return (matches, mayKnow || answers?.silent.isEmpty == false)
     }
 
     /// Passes each new event to the node that sent its message. If no node claims an event, repeats with a search of the history.
-    private func recordWithPeers(_ events: [ReportedEvent], _ batch: Batch, searches: Bool = false) async
+    private func recordWithPeers(_ events: [ReportedEvent], _ batch: BatchContext, searches: Bool = false) async
         -> RecordingResult
     {
         let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
@@ -141,38 +145,39 @@ extension FeedbackRecorder {
         return (owners.isEmpty ? known.filter { $0.match.knowledge == .copy } : owners).map(\.node).min()
     }
 
-    private func forward(_ events: [ReportedEvent], to node: String, _ batch: Batch) async -> RecordingResult {
-        let body = await state.withLock { $0.peers }?.ask(node, PeerFeedback.encode(batch.question(.record, events)))
-        let answer: PeerFeedback.Answer? = body.flatMap { PeerFeedback.decode($0) }
+    private func forward(_ events: [ReportedEvent], to node: String, _ batch: BatchContext) async -> RecordingResult {
+        let body = await state.withLock { $0.peers }?.ask(node, PeerFeedback.encode(batch.peerRequest(.record, events)))
+        let answer: PeerFeedback.Response? = body.flatMap { PeerFeedback.decode($0) }
         if let taken = answer?.taken { return taken }
         var taken = RecordingResult()
         taken.tryAgain = "\(node), which knows the message, is not responding"
         return taken
     }
 
-    private func recordHere(_ events: [ReportedEvent], _ batch: Batch) async -> RecordingResult {
+    private func recordHere(_ events: [ReportedEvent], _ batch: BatchContext) async -> RecordingResult {
         await write(zip(events, await search(events, batch.upstream)).map { ($0, $1.sent) }, batch)
     }
 
-    private func matches(_ events: [ReportedEvent], _ batch: Batch, searches: Bool) async -> [PeerFeedback.Match] {
+    private func matches(_ events: [ReportedEvent], _ batch: BatchContext, searches: Bool) async -> [PeerFeedback.Match]
+    {
         let found =
             searches
             ? await search(events, batch.upstream) : events.map { (sent: find($0, batch.upstream), isInFlight: false) }
         return zip(events, found).map { event, found in
             let record = (found.sent?.message ?? event.tag?.message).map { batch.record(event, of: $0, found.sent) }
             return PeerFeedback.Match(
-                knowledge: found.sent.map { $0.isOwn ? .own : .copy } ?? .none,
-                isRecorded: record.map(isSettled) ?? false,
+                knowledge: found.sent.map { $0.isSentByThisNode ? .own : .copy } ?? .none,
+                isRecorded: record.map(isAlreadyRecorded) ?? false,
                 isInFlight: found.isInFlight)
         }
     }
 
     /// Answers a peer's feedback request; nil if it is invalid or cannot be answered yet.
     package func answer(peer what: [UInt8]) async -> [UInt8]? {
-        guard let question: PeerFeedback.Question = PeerFeedback.decode(what) else { return nil }
-        let batch = Batch(
+        guard let question: PeerFeedback.Request = PeerFeedback.decode(what) else { return nil }
+        let batch = BatchContext(
             upstream: question.upstream, source: question.source, header: Array(question.header.utf8),
-            quote: question.quote)
+            bounceText: question.quote)
         let events = question.events.compactMap { $0.event(upstream: question.upstream) }
         guard events.count == question.events.count else { return nil }
         switch question.verb {
@@ -180,14 +185,14 @@ extension FeedbackRecorder {
             // Until the index is loaded, this node cannot rule out that it sent the message.
             guard state.withLock({ $0.deliveriesDuringLoad == nil }) else { return nil }
             let matches = await matches(events, batch, searches: question.searches == true)
-            return PeerFeedback.encode(PeerFeedback.Answer(matches: matches))
-        case .record: return PeerFeedback.encode(PeerFeedback.Answer(taken: await recordHere(events, batch)))
+            return PeerFeedback.encode(PeerFeedback.Response(matches: matches))
+        case .record: return PeerFeedback.encode(PeerFeedback.Response(taken: await recordHere(events, batch)))
         case .settle:
             let reports = zip(events, question.events).compactMap { event, wire in
                 wire.sent.map { MatchedReport(event: event, record: batch.record(event, of: $0.message), sent: $0) }
             }
             guard reports.count == events.count else { return nil }
-            return PeerFeedback.encode(PeerFeedback.Answer(verdicts: await applyToLocalKeptMail(reports)))
+            return PeerFeedback.encode(PeerFeedback.Response(verdicts: await applyToLocalKeptMail(reports)))
         }
     }
 }

@@ -9,17 +9,17 @@ internal import Synchronization
 package final class FeedbackMonitor: Sendable {
     private struct UpstreamEvidence {
         /// Hashes of recent recipients, each in the place that its low bits give.
-        var recipients = [UInt32](repeating: 0, count: 1 << 16)
+        var recipientHashes = [UInt32](repeating: 0, count: 1 << 16)
         var hasMatched = false
         /// The recipients without a report since the last confirmed delivery, and since when they are enough to judge.
-        var unreported = 0
+        var unreportedCount = 0
         var unreportedSince: Instant?
         /// The events that were of no use since the last one that matched.
         var unusableEvents: (count: Int, reason: String, at: Instant)?
 
-        func knows(_ address: some Sequence<UInt8>) -> Bool {
+        func hasRecentRecipient(_ address: some Sequence<UInt8>) -> Bool {
             let (place, hash) = UpstreamEvidence.key(address)
-            return recipients[place] == hash
+            return recipientHashes[place] == hash
         }
 
         static func key(_ address: some Sequence<UInt8>) -> (place: Int, hash: UInt32) {
@@ -30,7 +30,7 @@ package final class FeedbackMonitor: Sendable {
     }
 
     private static let minimumSamples = 3
-    private static let searchedBytes = 16 << 10
+    private static let maximumSearchedBytes = 16 << 10
     private static let evidenceLifetime = Duration.days(1)
 
     private let evidenceByUpstream = Mutex<[String: UpstreamEvidence]>([:])
@@ -38,9 +38,9 @@ package final class FeedbackMonitor: Sendable {
     func recordDelivery(to recipient: [UInt8], by upstream: String, at now: Instant) {
         let (place, hash) = UpstreamEvidence.key(recipient)
         update(upstream) { evidence in
-            evidence.recipients[place] = hash
-            evidence.unreported += 1
-            if evidence.unreported == Self.minimumSamples { evidence.unreportedSince = now }
+            evidence.recipientHashes[place] = hash
+            evidence.unreportedCount += 1
+            if evidence.unreportedCount == Self.minimumSamples { evidence.unreportedSince = now }
         }
     }
 
@@ -48,14 +48,14 @@ package final class FeedbackMonitor: Sendable {
     func recordReport(by upstream: String, isDelivery: Bool) {
         update(upstream) { evidence in
             (evidence.hasMatched, evidence.unusableEvents) = (true, nil)
-            evidence.unreported = isDelivery ? 0 : max(0, evidence.unreported - 1)
+            evidence.unreportedCount = isDelivery ? 0 : max(0, evidence.unreportedCount - 1)
         }
     }
 
     /// Anyone can send a request, so it counts only if it names a recipient of recent mail.
     package func recordRejectedRequest(_ body: [UInt8], for upstream: String, reason: String, at now: Instant) {
         let delimiters = Array(#""\<> "#.utf8)
-        let words = body.prefix(Self.searchedBytes).split(whereSeparator: delimiters.contains)
+        let words = body.prefix(Self.maximumSearchedBytes).split(whereSeparator: delimiters.contains)
         countUnusableEvent(words.filter { $0.contains(UInt8(ascii: "@")) }, upstream, "are refused: \(reason)", now)
     }
 
@@ -69,7 +69,7 @@ package final class FeedbackMonitor: Sendable {
         _ addresses: [some Sequence<UInt8>], _ upstream: String, _ reason: String, _ now: Instant
     ) {
         update(upstream) { evidence in
-            guard addresses.contains(where: { evidence.knows($0) }) else { return }
+            guard addresses.contains(where: { evidence.hasRecentRecipient($0) }) else { return }
             evidence.unusableEvents = ((evidence.unusableEvents?.count ?? 0) + 1, reason.truncated(toBytes: 200), now)
         }
     }
@@ -109,7 +109,8 @@ package final class FeedbackMonitor: Sendable {
         {
             summary = "the events of \(name) on recent mail \(useless.reason)"
             advice = "compare the feedback settings of \(name) with the webhook at the provider, then: baton reload"
-        } else if let reportTimeout, let since = evidence.unreportedSince, evidence.unreported >= Self.minimumSamples,
+        } else if let reportTimeout, let since = evidence.unreportedSince,
+            evidence.unreportedCount >= Self.minimumSamples,
             now - since >= reportTimeout
         {
             summary = "\(name) has confirmed none of the mail that it accepted in the last \((now - since).short)"

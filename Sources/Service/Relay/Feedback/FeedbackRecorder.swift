@@ -68,7 +68,7 @@ package final class FeedbackRecorder: Sendable {
         var index = SentIndex()
         var seenEvents = SeenEvents()
         /// The `seenEvents` that are not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
-        var unstored: Set<EventKey> = []
+        var unstoredEvents: Set<EventKey> = []
         /// The recipients whose transaction with a reporting upstream has no result yet.
         var inFlight: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
         var nextPurge = Instant(nanoseconds: 0)
@@ -80,7 +80,7 @@ package final class FeedbackRecorder: Sendable {
         var isStopped = false
 
         func hasStored(_ record: FeedbackRecord) -> Bool {
-            seenEvents.knows(record) && !unstored.contains(EventKey(record))
+            seenEvents.contains(record) && !unstoredEvents.contains(EventKey(record))
         }
     }
 
@@ -98,9 +98,9 @@ package final class FeedbackRecorder: Sendable {
     }
 
     struct SentRecipient: Sendable {
-        var sent: SentIndex.Sent
+        var sent: SentIndex.SentDelivery
         var recipient: [UInt8]
-        var names: [SentIndex.Name]
+        var names: [SentIndex.LookupKey]
     }
 
     package struct CountKey: Hashable, Sendable {
@@ -112,24 +112,25 @@ package final class FeedbackRecorder: Sendable {
     package let monitor = FeedbackMonitor()
     let localNode: String
     let history: SentHistory
-    let mail: HistoryFollower
-    private let started = Clock.wall()
-    /// Threads for blocking work: `lookups` queries the message history, and `reading` scans journals.
-    let lookups: WorkThread
-    let reading: WorkThread
-    /// Batches note lookups, so that concurrent reports share one job on the `lookups` thread.
+    let historyFollower: HistoryFollower
+    private let startedAt = Clock.wall()
+    /// Threads for blocking work: `lookupThread` queries the message history, and `journalScanThread` scans journals.
+    let lookupThread: WorkThread
+    let journalScanThread: WorkThread
+    /// Batches note lookups, so that concurrent reports share one job on the `lookupThread` thread.
     let noteLookups = Batcher<MailNote.Subject, [MailNote.Subject: [MailNote]]?>()
     let state = Mutex(State())
     let settings: Mutex<FeedbackSettings>
 
     init(
-        _ settings: FeedbackSettings, directory: DataDirectory, mail: HistoryFollower, quarantine: QuarantinedItems,
+        _ settings: FeedbackSettings, directory: DataDirectory, historyFollower: HistoryFollower,
+        quarantine: QuarantinedItems,
         log: LogWriter
     ) {
-        self.mail = mail
+        self.historyFollower = historyFollower
         localNode = directory.replica.node
-        lookups = WorkThread("feedback")
-        reading = WorkThread("feedback-history")
+        lookupThread = WorkThread("feedback")
+        journalScanThread = WorkThread("feedback-history")
         history = SentHistory(directory: directory, quarantine: quarantine, log: log)
         self.settings = Mutex(settings)
     }
@@ -137,14 +138,14 @@ package final class FeedbackRecorder: Sendable {
     /// Starts loading earlier deliveries in the background.
     func start(_ outlets: NodeCallbacks) {
         state.withLock { $0.callbacks = outlets }
-        reading.begin { [self] in loadRecentDeliveries() }
+        journalScanThread.enqueue { [self] in loadRecentDeliveries() }
     }
 
     /// Stops the threads. Call it after the last session has ended.
     func stop() {
         state.withLock { $0.isStopped = true }
-        reading.stop()
-        lookups.stop()
+        journalScanThread.stop()
+        lookupThread.stop()
     }
 
     var isNeeded: Bool { settings.withLock { $0.isNeeded } }
@@ -155,7 +156,7 @@ package final class FeedbackRecorder: Sendable {
 
     package func counts() -> [CountKey: UInt64] { state.withLock { $0.counts } }
 
-    package func count(_ event: String, at upstream: String, _ number: Int = 1) {
+    package func countEvent(_ event: String, at upstream: String, _ number: Int = 1) {
         guard number > 0 else { return }
         state.withLock { $0.counts[CountKey(upstream: upstream, event: event), default: 0] += UInt64(number) }
     }
@@ -163,7 +164,9 @@ package final class FeedbackRecorder: Sendable {
     // MARK: Sent messages
 
     /// Whether this process made the delivery. If so, `seenEvents` has every report on it, except those that another node recorded.
-    func isFromThisProcess(_ sent: SentIndex.Sent?) -> Bool { sent.map { $0.isOwn && $0.at >= started } ?? false }
+    func isFromThisProcess(_ sent: SentIndex.SentDelivery?) -> Bool {
+        sent.map { $0.isSentByThisNode && $0.at >= startedAt } ?? false
+    }
 
     /// Indexes a recipient that an upstream accepted. Called on the loop.
     func indexDelivery(_ result: LogEvent.Result) {
@@ -175,12 +178,13 @@ package final class FeedbackRecorder: Sendable {
             }
         }
         guard result.status == .sent, let journal = result.journal else { return }
-        var sent = SentIndex.Sent(
-            message: result.id, journal: journal, recipient: Int(result.recipient), at: Clock.wall(), isOwn: true,
+        var sent = SentIndex.SentDelivery(
+            message: result.id, journal: journal, recipient: Int(result.recipient), at: Clock.wall(),
+            isSentByThisNode: true,
             user: result.user)
         sent.client = result.client
         sent.categories = result.categories
-        let names = names(
+        let names = deliveryIdentifiers(
             sent, upstream: result.upstream, reply: result.reply, messageID: result.messageIDField)
         guard !names.isEmpty else { return }
         monitor.recordDelivery(to: result.to, by: result.upstream, at: Clock.instant())
@@ -194,16 +198,18 @@ package final class FeedbackRecorder: Sendable {
     }
 
     /// The identifiers by which the upstream's feedback may refer to a delivery; empty if the upstream sends no feedback.
-    private func names(
-        _ sent: SentIndex.Sent, upstream: String, reply: [UInt8], messageID: [UInt8]
-    ) -> [SentIndex.Name] {
-        let (form, isTagged) = settings.withLock { ($0.forms[upstream], $0.tagged.contains(upstream)) }
-        var names: [SentIndex.Name] = []
+    private func deliveryIdentifiers(
+        _ sent: SentIndex.SentDelivery, upstream: String, reply: [UInt8], messageID: [UInt8]
+    ) -> [SentIndex.LookupKey] {
+        let (form, isTagged) = settings.withLock {
+            ($0.formatsByUpstream[upstream], $0.taggedUpstreams.contains(upstream))
+        }
+        var names: [SentIndex.LookupKey] = []
         if isTagged { names = [.index(sent.message, sent.recipient), .message(sent.message)] }
         guard let form else { return names }
-        if !isTagged, form.namesMessages { names.append(.message(sent.message)) }
+        if !isTagged, form.echoesMessageIDHeader { names.append(.message(sent.message)) }
         let remoteID = QuotedReply.remoteID(ofAccepting: reply[...])
-        if form.namesTransactions, let remoteID {
+        if form.reportsPerTransaction, let remoteID {
             return names + [.transaction(String(decoding: remoteID, as: UTF8.self), upstream: upstream)]
         }
         if form != .mailgun, let remoteID {
@@ -221,11 +227,11 @@ package final class FeedbackRecorder: Sendable {
         let (upstreams, isStopped) = (
             settings.withLock { $0.upstreams }, { [self] in state.withLock { $0.isStopped } }
         )
-        mail.log.catchingHistoryFailure { try mail.erasures.load() }
+        historyFollower.log.catchingHistoryFailure { try historyFollower.erasures.load() }
         var index = SentIndex()
-        history.deliveries(at: upstreams, since: since, isOver: isStopped) {
+        history.forEachDelivery(at: upstreams, since: since, isOver: isStopped) {
             sent, recipient, outcome, result, messageID in
-            let names = names(sent, upstream: outcome.upstream, reply: result.reply, messageID: messageID)
+            let names = deliveryIdentifiers(sent, upstream: outcome.upstream, reply: result.reply, messageID: messageID)
             if !names.isEmpty { index.add(sent, to: recipient, names: names) }
         }
         state.withLock { state in
@@ -240,11 +246,13 @@ package final class FeedbackRecorder: Sendable {
     // MARK: Senders
 
     /// Records a transaction's recipients as in flight, because a report can arrive before the `250`.
-    private func begin(_ transaction: Transaction, at upstream: String) {
+    private func markInFlight(_ transaction: Transaction, at upstream: String) {
         let now = Clock.instant()
         state.withLock { state in
             if now >= state.nextPurge {
-                state.inFlight = state.inFlight.filter { now - $0.value.since < FeedbackRecorder.longestTransaction }
+                state.inFlight = state.inFlight.filter {
+                    now - $0.value.since < FeedbackRecorder.maximumTransactionDuration
+                }
                 state.nextPurge = now + .minutes(1)
             }
             for (index, address) in zip(transaction.recipients, transaction.request.recipients) {
@@ -254,9 +262,10 @@ package final class FeedbackRecorder: Sendable {
     }
 
     /// Records the transaction as in flight, and returns its signed bounce address; nil to keep the message's own sender.
-    func sender(for transaction: Transaction, at upstream: String) -> Address? {
-        guard settings.withLock({ $0.forms[upstream] != nil || $0.tagged.contains(upstream) }) else { return nil }
-        begin(transaction, at: upstream)
+    func trackAndTagSender(for transaction: Transaction, at upstream: String) -> Address? {
+        guard settings.withLock({ $0.formatsByUpstream[upstream] != nil || $0.taggedUpstreams.contains(upstream) })
+        else { return nil }
+        markInFlight(transaction, at: upstream)
         guard transaction.request.reversePath != nil else { return nil }
         let recipient = transaction.recipients.count == 1 ? transaction.recipients.first.map { Int($0) } : nil
         return settings.withLock { $0.tags?.sender(of: transaction.message, recipient: recipient, at: upstream) }
@@ -266,26 +275,26 @@ package final class FeedbackRecorder: Sendable {
 }
 
 struct FeedbackSettings: Sendable {
-    var forms: [String: UpstreamFeedback.Form]
+    var formatsByUpstream: [String: UpstreamFeedback.Form]
     /// The upstreams for which the envelope sender is replaced by a tagged address.
-    var tagged: Set<String>
+    var taggedUpstreams: Set<String>
     var tags: EnvelopeTags?
     /// The lowercase domain that receives delivery reports.
     var domain: String?
     var bounces: BounceSettings
     var hostname: String
 
-    var upstreams: Set<String> { tagged.union(forms.keys) }
+    var upstreams: Set<String> { taggedUpstreams.union(formatsByUpstream.keys) }
     var isNeeded: Bool { !upstreams.isEmpty || domain != nil }
 
     init(_ configuration: Configuration) throws(SecretFile.Refusal) {
-        forms = [:]
+        formatsByUpstream = [:]
         var senders: [(upstream: String, sender: String)] = []
         for upstream in configuration.upstreams {
-            if let form = upstream.feedback?.form { forms[upstream.name] = form }
+            if let form = upstream.feedback?.form { formatsByUpstream[upstream.name] = form }
             if let sender = upstream.envelopeSender { senders.append((upstream.name, sender)) }
         }
-        tagged = Set(senders.map(\.upstream))
+        taggedUpstreams = Set(senders.map(\.upstream))
         domain = configuration.feedback.domain
         bounces = configuration.delivery.bounces
         hostname = configuration.smtp.hostname

@@ -11,7 +11,7 @@ internal import Synchronization
 struct MatchedReport: Sendable {
     var event: ReportedEvent
     var record: FeedbackRecord
-    var sent: SentIndex.Sent?
+    var sent: SentIndex.SentDelivery?
     /// The message's envelope, which is loaded from the journal only if needed.
     var envelope: SentHistory.Envelope?
     /// The history's notes on this recipient of the message.
@@ -24,10 +24,10 @@ struct MatchedReport: Sendable {
     var subject: MailNote.Subject { .init(record.message, String(decoding: record.recipient, as: UTF8.self)) }
     var user: String { sent?.user ?? envelope?.user ?? "" }
     /// Whether this is list mail. The result is reliable for complaints, for which the envelope is always looked up.
-    var hasList: Bool { envelope?.hasList ?? notes.contains(where: \.marksListMail) }
+    var isListMail: Bool { envelope?.isListMail ?? notes.contains(where: \.marksListMail) }
 
     /// Whether the report's recipient is verified. The `Node` acts only on verified reports, since any recipient can forge one.
-    var isCertain: Bool {
+    var isRecipientVerified: Bool {
         !event.isOnlyRecorded && !event.isUnattributed && !isOfOtherAddress && (sent != nil || envelope != nil)
     }
 
@@ -45,19 +45,19 @@ struct MatchedReport: Sendable {
             // Any recipient can forge a mailed report, so the node must not learn mail hosts from it.
             remoteHost: record.remoteHost.isEmpty || record.source == "report" ? nil : record.remoteHost)
         (lesson.cause, lesson.user, lesson.sentAt) = (record.cause, user, sent?.at)
-        lesson.endsListMail = optOut != nil || followsListComplaint
+        lesson.isRecordedAsUnsubscribe = optOut != nil || followsListComplaint
         (lesson.journal, lesson.client) = (sent?.journal, sent?.client ?? "")
         lesson.categories = sent?.categories
         return lesson
     }
 
-    /// The recipient's index in the envelope; nil unless `isCertain`.
-    var index: Int? {
-        isCertain ? sent?.recipient ?? event.tag?.recipient ?? envelope?.index(of: record.recipient) : nil
+    /// The recipient's index in the envelope; nil unless `isRecipientVerified`.
+    var recipientIndex: Int? {
+        isRecipientVerified ? sent?.recipient ?? event.tag?.recipient ?? envelope?.index(of: record.recipient) : nil
     }
 
-    /// `index`, if the report concerns the kept copy. An unsubscribe does not, since a resend checks for one.
-    var keptRecipientIndex: Int? { record.kind == .unsubscribed ? nil : index }
+    /// `recipientIndex`, if the report concerns the kept copy. An unsubscribe does not, since a resend checks for one.
+    var keptRecipientIndex: Int? { record.kind == .unsubscribed ? nil : recipientIndex }
 }
 
 /// Records matched reports on this node.
@@ -65,15 +65,19 @@ extension FeedbackRecorder {
     /// Stores the new reports, then publishes their effects to the log, the counters and the node.
     ///
     /// Resends and bounce notices are queued before a report is stored, so a crash can duplicate a notice but loses neither.
-    func write(_ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch) async -> RecordingResult {
+    func write(_ events: [(event: ReportedEvent, sent: SentIndex.SentDelivery?)], _ batch: BatchContext) async
+        -> RecordingResult
+    {
         var taken = RecordingResult()
         guard !events.isEmpty else { return taken }
         guard let outlets = state.withLock({ $0.callbacks }) else {
             taken.tryAgain = "\(localNode) has no upstream that reports back"
             return taken
         }
-        let reserved = await reserve(await identify(events, batch, &taken), &taken)
-        defer { state.withLock { $0.unstored.subtract(reserved.filter { !$0.isRepeat }.map { EventKey($0.record) }) } }
+        let reserved = await reserveNewReports(await identify(events, batch, &taken), &taken)
+        defer {
+            state.withLock { $0.unstoredEvents.subtract(reserved.filter { !$0.isRepeat }.map { EventKey($0.record) }) }
+        }
         var reports: [MatchedReport] = []
         func postpone(_ reports: [MatchedReport], _ reason: String) {
             state.withLock { state in for report in reports { state.seenEvents.remove(report.record) } }
@@ -105,20 +109,21 @@ extension FeedbackRecorder {
         }
         taken.new = reports.count
         for report in reports {
-            count(report.record.kind.rawValue, at: batch.upstream)
+            countEvent(report.record.kind.rawValue, at: batch.upstream)
             monitor.recordReport(by: batch.upstream, isDelivery: report.record.kind == .delivered)
             outlets.log(report.record)
             if report.record.kind == .complained {
-                mail.recordComplaint(report.record.message, by: report.subject.address)
+                historyFollower.recordComplaint(report.record.message, by: report.subject.address)
             }
-            if report.isCertain { outlets.applyFeedback(report.feedbackEvent) }
+            if report.isRecipientVerified { outlets.applyFeedback(report.feedbackEvent) }
         }
         return taken
     }
 
     /// Determines each event's message and recipient. Unmatched and already stored events are only counted in `taken`.
     private func identify(
-        _ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch, _ taken: inout RecordingResult
+        _ events: [(event: ReportedEvent, sent: SentIndex.SentDelivery?)], _ batch: BatchContext,
+        _ taken: inout RecordingResult
     ) async -> [MatchedReport] {
         var reports: [MatchedReport] = []
         var envelopes: [MessageID: SentHistory.Envelope?] = [:]
@@ -128,7 +133,7 @@ extension FeedbackRecorder {
                 continue
             }
             var record = batch.record(event, of: message, sent)
-            guard !isSettled(record) else {
+            guard !isAlreadyRecorded(record) else {
                 taken.known += 1
                 continue
             }
@@ -139,11 +144,11 @@ extension FeedbackRecorder {
             // Search for the envelope once per message. Retry a failed search only if `sent` now says which journal to read.
             if needsEnvelope, envelopes[message].map({ $0 == nil && sent?.journal != nil }) ?? true {
                 envelopes[message] = .some(
-                    await reading.run { [history] in history.envelope(of: message, in: sent?.journal) })
+                    await journalScanThread.run { [history] in history.envelope(of: message, in: sent?.journal) })
             }
             let envelope = envelopes[message] ?? nil
             // Trust an address from a free-text bounce only if the message is known to have had that recipient.
-            var isMatched = batch.quote == nil || sent != nil || envelope != nil
+            var isMatched = batch.bounceText == nil || sent != nil || envelope != nil
             // Prefer the envelope's recipient address, because a report may name a forwarding address.
             if let envelope, !event.isUnattributed {
                 if let index = sent?.recipient ?? event.tag?.recipient, envelope.recipients.indices.contains(index) {
@@ -152,8 +157,8 @@ extension FeedbackRecorder {
                 isMatched = envelope.index(of: record.recipient) != nil
             }
             // Treat mail to an erased address as unknown, even if the in-memory index still has it.
-            let address = mail.erasures.redacted(address: record.recipient, at: message.ulid.time)
-            if isMatched, !address.isEmpty, !Erasures.isMarked(address) {
+            let address = historyFollower.erasures.redacted(address: record.recipient, at: message.ulid.time)
+            if isMatched, !address.isEmpty, !Erasures.hasErasureMarker(address) {
                 reports.append(MatchedReport(event: event, record: record, sent: sent, envelope: envelope))
             } else {
                 taken.unmatched += 1
@@ -165,16 +170,17 @@ extension FeedbackRecorder {
     }
 
     /// Whether a repetition of this report needs no work.
-    func isSettled(_ record: FeedbackRecord) -> Bool {
+    func isAlreadyRecorded(_ record: FeedbackRecord) -> Bool {
         record.kind != .deferred && state.withLock { $0.hasStored(record) }
     }
 
     /// Returns further deferrals and the reports that are new, and reserves the latter against concurrent duplicates.
-    private func reserve(_ reports: [MatchedReport], _ taken: inout RecordingResult) async -> [MatchedReport] {
+    private func reserveNewReports(_ reports: [MatchedReport], _ taken: inout RecordingResult) async -> [MatchedReport]
+    {
         let earlier = reports.filter { !isFromThisProcess($0.sent) }
         if !earlier.isEmpty {
-            let isImported = mail.hasImportedFeedback.load(ordering: .relaxed)
-            let isCurrent = await mail.catchUp(within: .seconds(2)) && isImported
+            let isImported = historyFollower.hasImportedFeedback.load(ordering: .relaxed)
+            let isCurrent = await historyFollower.catchUp(within: .seconds(2)) && isImported
             // Defer only tagged bounces, which could notify the sender twice. Other duplicates get identical event ids and notes.
             if !isCurrent, earlier.contains(where: \.event.isRecentTaggedBounce) {
                 taken.tryAgain = "\(localNode) is still reading earlier reports"
@@ -182,12 +188,12 @@ extension FeedbackRecorder {
             }
         }
         let notes = await noteLookups.run(reports.map(\.subject)) { [self] subjects in
-            await lookUp { history throws(DatabaseError) in try history.notes(on: subjects) }
+            await queryHistory { history throws(DatabaseError) in try history.notes(on: subjects) }
         }
         // A duplicate is acknowledged only once the first request has stored the event, so wait briefly for that.
         let keys = reports.map { EventKey($0.record) }
         for _ in 0..<100 {
-            if state.withLock({ $0.unstored.isDisjoint(with: keys) }) { break }
+            if state.withLock({ $0.unstoredEvents.isDisjoint(with: keys) }) { break }
             guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { break }
         }
         var (new, reserved) = ([MatchedReport](), Set<EventKey>())
@@ -198,16 +204,16 @@ extension FeedbackRecorder {
                 $0.kind.rawValue == record.kind.rawValue && $0.upstream == record.upstream
             }
             state.withLock { state in
-                if state.unstored.contains(key), !reserved.contains(key) {
+                if state.unstoredEvents.contains(key), !reserved.contains(key) {
                     return taken.tryAgain = "an earlier request with the same event is still in progress"
                 }
                 defer { state.seenEvents.add(record) }
-                guard !isNoted, !state.seenEvents.knows(record) else {
+                guard !isNoted, !state.seenEvents.contains(record) else {
                     report.isRepeat = true
                     if record.kind == .deferred { new.append(report) }
                     return taken.known += 1
                 }
-                state.unstored.insert(key)
+                state.unstoredEvents.insert(key)
                 reserved.insert(key)
                 new.append(report)
             }
@@ -215,11 +221,11 @@ extension FeedbackRecorder {
         return new
     }
 
-    private func notifiesSender(of event: ReportedEvent, _ batch: Batch) -> Bool {
-        event.kind == .bounced && settings.withLock { $0.tagged.contains(batch.upstream) && $0.bounces.send }
+    private func notifiesSender(of event: ReportedEvent, _ batch: BatchContext) -> Bool {
+        event.kind == .bounced && settings.withLock { $0.taggedUpstreams.contains(batch.upstream) && $0.bounces.send }
     }
 
-    private func notice(for report: MatchedReport, _ batch: Batch) -> SenderNotice? {
+    private func notice(for report: MatchedReport, _ batch: BatchContext) -> SenderNotice? {
         guard notifiesSender(of: report.event, batch), !report.record.isSuperseded, let envelope = report.envelope,
             let sender = envelope.reversePath, envelope.wantsFailureNotice(for: report.record.recipient)
         else { return nil }
@@ -228,31 +234,33 @@ extension FeedbackRecorder {
             record.text += " (for \(report.event.finalRecipient), to which this address forwards)".utf8
         }
         return SenderNotice(
-            record: record, envelope: envelope, sender: sender, header: batch.header, quote: batch.quote)
+            record: record, envelope: envelope, sender: sender, header: batch.header, bounceText: batch.bounceText)
     }
 
     // MARK: Kept mail
 
     /// Asks the owner of each message's journal to act on the report, if the message is still kept for resending.
-    private func applyToKeptMail(_ reports: [MatchedReport], _ batch: Batch) async -> [KeptVerdict] {
+    private func applyToKeptMail(_ reports: [MatchedReport], _ batch: BatchContext) async -> [KeptVerdict] {
         var verdicts = await applyToLocalKeptMail(reports)
         let elsewhere = reports.indices.filter { index in
             if case .askOwner = verdicts[index] { return true }
             // A node that did not send the message may have no replica of its journal.
             return verdicts[index] == .notKept && reports[index].keptRecipientIndex != nil
-                && reports[index].sent?.isOwn != true
+                && reports[index].sent?.isSentByThisNode != true
         }
         guard let peers = state.withLock({ $0.peers }) else { return verdicts }
         var rest = elsewhere[...]
         for part in batch.parts(of: elsewhere.map { reports[$0].event }) {
             let positions = rest.prefix(part.count)
             rest = rest.dropFirst(part.count)
-            var question = batch.question(.settle, part)
-            for (offset, position) in positions.enumerated() { question.events[offset].identify(reports[position]) }
+            var question = batch.peerRequest(.settle, part)
+            for (offset, position) in positions.enumerated() {
+                question.events[offset].setDeliveryIdentifiers(reports[position])
+            }
             for (_, body) in await peers.askAll(PeerFeedback.encode(question)).answers {
-                let answer: PeerFeedback.Answer? = PeerFeedback.decode(body)
+                let answer: PeerFeedback.Response? = PeerFeedback.decode(body)
                 for (position, verdict) in zip(positions, answer?.verdicts ?? [])
-                where verdict.weight > verdicts[position].weight {
+                where verdict.precedence > verdicts[position].precedence {
                     verdicts[position] = verdict
                 }
             }
@@ -275,7 +283,7 @@ extension FeedbackRecorder {
 
 extension KeptVerdict {
     /// The precedence when several nodes return a verdict. The journal owner's verdict outweighs those of the other nodes.
-    fileprivate var weight: Int {
+    fileprivate var precedence: Int {
         switch self {
         case .notKept: 0
         case .askOwner, .tryAgain: 1

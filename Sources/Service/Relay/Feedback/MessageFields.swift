@@ -4,10 +4,10 @@ internal import Routing
 
 extension UpstreamFeedback.Form {
     /// Whether Baton adds its message id as a header that events echo, because matching by 250 reply or Message-ID is unreliable.
-    var namesMessages: Bool { self == .postmark || self == .mailgun }
+    var echoesMessageIDHeader: Bool { self == .postmark || self == .mailgun }
 
     /// Whether events name a transaction and not its recipient.
-    var namesTransactions: Bool { self == .resend }
+    var reportsPerTransaction: Bool { self == .resend }
 
     /// The header field that carries Baton's id, prepended to the message; nil if the upstream needs none.
     func field(naming message: MessageID) -> String? {

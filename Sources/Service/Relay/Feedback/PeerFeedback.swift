@@ -9,7 +9,7 @@ internal import SMTP
 enum PeerFeedback {
     enum Verb: String, Codable { case match, record, settle }
 
-    struct Question: Codable {
+    struct Request: Codable {
         var verb: Verb
         var upstream: String
         var source: String
@@ -22,7 +22,7 @@ enum PeerFeedback {
         var searches: Bool?
     }
 
-    enum Knowledge: String, Codable {
+    enum MessageOwnership: String, Codable {
         /// The responding node sent the message.
         case own
         /// The responding node knows the message from a journal replica or from its history.
@@ -36,22 +36,22 @@ enum PeerFeedback {
             case isRecorded = "isHeard"
         }
 
-        var knowledge: Knowledge
+        var knowledge: MessageOwnership
         var isRecorded: Bool
         /// The node is waiting for the `250` of a message that the event may be about.
         var isInFlight: Bool?
     }
 
-    struct Answer: Codable {
+    struct Response: Codable {
         /// The response to `match`, with one entry per event.
         var matches: [Match]?
         var taken: RecordingResult?
         var verdicts: [KeptVerdict]?
     }
 
-    static let batch = 50
-    /// The maximum size of an encoded question, leaving room for the request's header and for `WireEvent.identify`.
-    static let maximumBytes = PeerRequests.partSize - 1024 - batch * 448
+    static let maximumEventsPerRequest = 50
+    /// The maximum size of an encoded question, leaving room for the request's header and for `WireEvent.setDeliveryIdentifiers`.
+    static let maximumBytes = PeerRequests.partSize - 1024 - maximumEventsPerRequest * 448
 
     static func encode(_ value: some Encodable) -> [UInt8] {
         (try? JSONEncoder().encode(value)).map { Array($0) } ?? []
@@ -91,7 +91,7 @@ struct WireEvent: Codable {
         recipient = event.recipient
         remoteID = event.remoteID
         messageID = event.messageID
-        sentID = event.sentID?.description
+        sentID = event.batonMessageID?.description
         tagMessage = event.tag?.message.description
         tagRecipient = event.tag?.recipient
         eventID = event.eventID
@@ -106,19 +106,20 @@ struct WireEvent: Codable {
         finalRecipient = event.finalRecipient.isEmpty ? nil : event.finalRecipient
     }
 
-    mutating func identify(_ report: MatchedReport) {
+    mutating func setDeliveryIdentifiers(_ report: MatchedReport) {
         (sentID, recipient) = (
             report.record.message.description, String(decoding: report.record.recipient, as: UTF8.self)
         )
-        (index, sentAt) = (report.index.map { UInt32(clamping: $0) }, report.sent?.at.milliseconds)
+        (index, sentAt) = (report.recipientIndex.map { UInt32(clamping: $0) }, report.sent?.at.milliseconds)
         journal = report.sent?.journal?.description
     }
 
-    var sent: SentIndex.Sent? {
+    var sent: SentIndex.SentDelivery? {
         guard let id = sentID.flatMap({ ULID(text: $0) }), let index else { return nil }
         let time = sentAt.map { WallTime(milliseconds: min(max(0, $0), 1 << 42)) } ?? id.time
         let journal = journal.flatMap { ULID(text: $0) }.map { JournalID($0) }
-        return SentIndex.Sent(message: MessageID(id), journal: journal, recipient: Int(index), at: time, isOwn: false)
+        return SentIndex.SentDelivery(
+            message: MessageID(id), journal: journal, recipient: Int(index), at: time, isSentByThisNode: false)
     }
 
     /// Nil for a kind that this version does not know.
@@ -127,7 +128,7 @@ struct WireEvent: Codable {
         var event = ReportedEvent(kind, recipient: recipient)
         event.remoteID = remoteID
         event.messageID = messageID
-        event.sentID = sentID.flatMap { ULID(text: $0) }.map(MessageID.init)
+        event.batonMessageID = sentID.flatMap { ULID(text: $0) }.map(MessageID.init)
         if let id = tagMessage.flatMap({ ULID(text: $0) }) {
             event.tag = EnvelopeTags.Tag(message: MessageID(id), recipient: tagRecipient, upstream: upstream)
         }

@@ -37,7 +37,8 @@ extension FeedbackRecorder {
                 header: report.originalHeader, quote: report.plain?.quote)
         }
         guard tag.recipient == nil else { return await record(report.soleRecipient.map { [$0] } ?? []) }
-        let taken = await record((report.plain?.mentioned ?? report.recipients).filter { !$0.address.isEmpty })
+        let taken = await record(
+            (report.plain?.mentionedRecipients ?? report.recipients).filter { !$0.address.isEmpty })
         guard let plain = report.plain, taken.new + taken.known == 0, taken.tryAgain == nil else { return taken }
         // The report names none of the recipients, but the sender must still be notified of the failure.
         return await record([plain.summary])
@@ -50,7 +51,7 @@ extension ReceivedReport {
         if let plain {
             var summary = plain.summary
             // The address to which the quoted reply belongs.
-            summary.final = plain.mentioned.first { $0.code != nil }?.final ?? []
+            summary.final = plain.mentionedRecipients.first { $0.code != nil }?.final ?? []
             return summary
         }
         guard kind == .complaint, recipients.isEmpty else { return recipients.first { $0.kind != nil } }

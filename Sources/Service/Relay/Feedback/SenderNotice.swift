@@ -14,10 +14,10 @@ struct SenderNotice: Sendable {
     /// The original message's header as the report returned it; empty if it was not returned.
     var header: [UInt8]
     /// The text of a plain bounce.
-    var quote: String?
+    var bounceText: String?
 
-    func report(_ id: MessageID, _ settings: FeedbackSettings, _ signer: Signer) -> IncomingMessage {
-        let hasReply = record.code != nil || quote == nil
+    func makeBounceMessage(_ id: MessageID, _ settings: FeedbackSettings, _ signer: Signer) -> IncomingMessage {
+        let hasReply = record.code != nil || bounceText == nil
         let reply = hasReply ? Reply(record.code ?? 550, record.enhanced, text: record.text) : nil
         var recipient = DeliveryReport.Recipient(
             Address(parsed: record.recipient), .refused, reply: reply,
@@ -30,11 +30,11 @@ struct SenderNotice: Sendable {
         recipient.original = asked.originalRecipient
         let from = settings.bounces.from ?? "postmaster@\(settings.hostname)"
         var notice = DeliveryReport(
-            id: id, date: record.heard, from: Address(parsed: Array(from.utf8)), to: sender,
-            reportingHost: settings.hostname, originalID: record.message, arrival: envelope.accepted,
+            id: id, date: record.receivedAt, from: Address(parsed: Array(from.utf8)), to: sender,
+            reportingHost: settings.hostname, originalID: record.message, arrival: envelope.acceptedAt,
             recipients: [recipient], original: .header(header))
         notice.envelopeID = envelope.options.envelopeID
-        notice.quote = quote ?? ""
+        notice.quote = bounceText ?? ""
         notice.hold = envelope.options.hold
         let content = notice.content()
         var report = Envelope(
@@ -63,7 +63,7 @@ extension FeedbackRecorder {
                     let settings = settings.withLock { $0 }
                     return await withUnsafeContinuation { continuation in
                         loop.spawn { _ in
-                            let report = notice.report(host.allotMessageID(), settings, pipeline.signer)
+                            let report = notice.makeBounceMessage(host.allotMessageID(), settings, pipeline.signer)
                             if case .queued = await report.submit(to: pipeline, at: Clock.wall()) {
                                 continuation.resume(returning: true)
                             } else {
@@ -72,7 +72,7 @@ extension FeedbackRecorder {
                         }
                     }
                 },
-                log: { record in host.log.log("feedback", .info, record.fields) },
+                log: { record in host.log.log("feedback", .info, record.logFields) },
                 publish: { [localNode] reports in
                     if let failure = await host.unsubscribe(after: reports) { return failure }
                     return await host.record(reports, on: localNode)
@@ -88,7 +88,7 @@ extension FeedbackRecorder {
 
 extension FeedbackRecord {
     /// The log fields, whose keys are stable and match those of other log lines.
-    fileprivate var fields: [LogWriter.Field] {
+    fileprivate var logFields: [LogWriter.Field] {
         var fields: [LogWriter.Field] = [
             .init("id", message.description), .init("to", String(decoding: recipient, as: UTF8.self)),
             .init("upstream", upstream), .init("event", kind.rawValue), .init("by", source),

@@ -12,15 +12,15 @@ internal import Synchronization
 /// Blocking reads of journals and trace files, to rebuild the feedback index after a restart and to find senders.
 struct SentHistory: Sendable {
     struct Envelope: Sendable {
-        var accepted: WallTime
+        var acceptedAt: WallTime
         var reversePath: Address?
         var recipients: [[UInt8]]
         var messageIDField: [UInt8]
         var options: EnvelopeOptions
         var user = ""
-        var hasList = false
-        fileprivate let isSilent: Bool
-        fileprivate let indices: [String: Int]
+        var isListMail = false
+        fileprivate let suppressesBounces: Bool
+        fileprivate let recipientIndices: [String: Int]
     }
 
     let directory: DataDirectory
@@ -49,9 +49,11 @@ struct SentHistory: Sendable {
     }
 
     /// Visits each delivery to these upstreams after `since`, in journal order.
-    func deliveries(
+    func forEachDelivery(
         at upstreams: Set<String>, since: WallTime, isOver: () -> Bool,
-        _ visit: (SentIndex.Sent, _ recipient: [UInt8], OutcomeRecord, Journal.RecipientResult, _ messageID: [UInt8]) ->
+        _ visit: (
+            SentIndex.SentDelivery, _ recipient: [UInt8], OutcomeRecord, Journal.RecipientResult, _ messageID: [UInt8]
+        ) ->
             Void
     ) {
         for (id, path) in files() {
@@ -78,9 +80,9 @@ struct SentHistory: Sendable {
                     else { return true }
                     for result in record.results where result.status == .delivered {
                         guard Int(result.recipient) < message.recipients.count else { continue }
-                        var sent = SentIndex.Sent(
+                        var sent = SentIndex.SentDelivery(
                             message: record.message, journal: id, recipient: Int(result.recipient), at: record.time,
-                            isOwn: writer == directory.replica.node, user: message.user)
+                            isSentByThisNode: writer == directory.replica.node, user: message.user)
                         sent.client = message.client
                         sent.categories = message.categories
                         visit(sent, message.recipients[sent.recipient], record, result, message.messageID)
@@ -109,7 +111,7 @@ struct SentHistory: Sendable {
         do {
             guard let file = try TraceFiles.open(path) ?? TraceFiles.open(kept) else { return }
             try scanTraceFrames(of: journal, in: file) { frame in
-                if quarantine.read(frame.record.message, stage: "history", { visit(frame) }) == false {
+                if quarantine.runUnlessQuarantined(frame.record.message, stage: "history", { visit(frame) }) == false {
                     throw StopScanning()
                 }
             }
@@ -121,20 +123,20 @@ struct SentHistory: Sendable {
 
 extension SentHistory.Envelope {
     init(_ record: AcceptRecord) {
-        accepted = record.time
-        reversePath = record.reversePath.flatMap { Erasures.isMarked($0) ? nil : Address(parsed: $0) }
+        acceptedAt = record.time
+        reversePath = record.reversePath.flatMap { Erasures.hasErasureMarker($0) ? nil : Address(parsed: $0) }
         recipients = record.recipients
         messageIDField = record.messageIDField
         options = record.options
         user = record.user
-        hasList = !StoredField.list.values(in: record.headerFields).isEmpty
-        isSilent = StoredField.silent.occurs(in: record.headerFields)
-        indices = Dictionary(recipients.enumerated().map { (canonicalAddress($1), $0) }, uniquingKeysWith: min)
+        isListMail = !StoredField.list.values(in: record.headerFields).isEmpty
+        suppressesBounces = StoredField.silent.occurs(in: record.headerFields)
+        recipientIndices = Dictionary(recipients.enumerated().map { (canonicalAddress($1), $0) }, uniquingKeysWith: min)
     }
 
     /// Whether the sender wants a failure notice for this recipient, or for any recipient if this one is unknown.
     func wantsFailureNotice(for recipient: [UInt8]) -> Bool {
-        guard !isSilent else { return false }
+        guard !suppressesBounces else { return false }
         return (index(of: recipient).map { [$0] } ?? Array(recipients.indices))
             .contains { options.recipient($0).wants(.failure) }
     }
@@ -143,5 +145,5 @@ extension SentHistory.Envelope {
         index(of: recipient).map { options.recipient($0) } ?? RecipientOptions()
     }
 
-    func index(of recipient: [UInt8]) -> Int? { indices[canonicalAddress(recipient)] }
+    func index(of recipient: [UInt8]) -> Int? { recipientIndices[canonicalAddress(recipient)] }
 }

@@ -30,7 +30,9 @@ enum TagKeys {
             guard !records.contains(where: { $0.value == key && $0.expiry ?? needed >= needed }) else { continue }
             let name = prefix + hexadecimal(Array(SHA256.hash(key).prefix(8)))
             // The next round repeats a write that failed, and `status` reports full records.
-            _ = await host.record(within: .seconds(1)) { .record($0, key: name, value: key, expiry: needed + .days(1)) }
+            _ = await host.writeRecord(within: .seconds(1)) {
+                .record($0, key: name, value: key, expiry: needed + .days(1))
+            }
         } while await host.pause(.milliseconds(500))
     }
 }

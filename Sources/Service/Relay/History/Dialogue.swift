@@ -33,7 +33,7 @@ package struct Dialogue: Hashable, Sendable {
     /// Replaces the lines that quote an erased address with a marker. `time` is when the message was accepted.
     func redacted(_ erasures: Erasures, at time: WallTime) -> Dialogue {
         var dialogue = self
-        for index in lines.indices where erasures.isQuoted(in: lines[index].text, at: time) {
+        for index in lines.indices where erasures.hasErasedAddress(in: lines[index].text, at: time) {
             dialogue.lines[index].text = Erasures.marker
         }
         return dialogue
@@ -42,26 +42,27 @@ package struct Dialogue: Hashable, Sendable {
 
 /// Records a connection's SMTP transcript. It runs for every message, so it stores raw bytes and leaves parsing to the reader.
 struct DialogueRecorder {
-    private var opening: [UInt8] = []
+    private var connectionSetup: [UInt8] = []
     private var transcript: [UInt8] = []
     /// The offset in `transcript` of each unfinished transaction, oldest first.
     private var transactionOffsets: [(transaction: UInt64, place: Int)] = []
-    private var hasBegun = false
-    private var hasEnded = false
+    private var hasBegunTransaction = false
+    private var hasEndedTransaction = false
     /// Whether the oldest transaction's final dot was sent. Everything recorded before the dot belongs to that transaction.
     private var isDotWritten = false
 
     /// Caps the transcript's size, in case a server sends endless replies.
-    private static let limit = 32 << 10
+    private static let maximumTranscriptSize = 32 << 10
 
     mutating func add(_ speaker: Dialogue.Speaker, _ bytes: UnsafeRawBufferPointer) {
-        let room = DialogueRecorder.limit - (hasBegun ? transcript.count : opening.count)
+        let room =
+            DialogueRecorder.maximumTranscriptSize - (hasBegunTransaction ? transcript.count : connectionSetup.count)
         guard bytes.count > 0, room > 0 else { return }
         let kept = UnsafeRawBufferPointer(rebasing: bytes[..<min(room, bytes.count)])
-        if hasBegun {
+        if hasBegunTransaction {
             DialogueRecorder.write(speaker, kept, to: &transcript)
         } else {
-            DialogueRecorder.write(speaker, kept, to: &opening)
+            DialogueRecorder.write(speaker, kept, to: &connectionSetup)
         }
     }
 
@@ -81,24 +82,24 @@ struct DialogueRecorder {
     }
 
     mutating func begin(_ transaction: UInt64) {
-        hasBegun = true
+        hasBegunTransaction = true
         transactionOffsets.append((transaction, transcript.count))
     }
 
     /// Marks the final dot, where the transcript of a pipelined next transaction begins.
     mutating func markFinalDot() {
-        skipOldest()
+        startNextTranscript()
         isDotWritten = true
     }
 
-    private mutating func skipOldest() {
+    private mutating func startNextTranscript() {
         if !isDotWritten, transactionOffsets.count > 1 { transactionOffsets[1].place = transcript.count }
     }
 
     /// Removes and returns a transaction's transcript; nil if the transaction never began.
     mutating func end(_ transaction: UInt64) -> Dialogues.Transcript? {
         guard let index = transactionOffsets.firstIndex(where: { $0.transaction == transaction }) else { return nil }
-        skipOldest()
+        startNextTranscript()
         if index == 0 { isDotWritten = false }
         let place = transactionOffsets.remove(at: index).place
         let ended = transcript.withUnsafeBytes { Array(copying: $0[place...]) }
@@ -106,9 +107,10 @@ struct DialogueRecorder {
         let next = transactionOffsets.first?.place ?? transcript.count
         transcript.removeFirst(next)
         for index in transactionOffsets.indices { transactionOffsets[index].place -= next }
-        defer { hasEnded = true }
+        defer { hasEndedTransaction = true }
         return Dialogues.Transcript(
-            opening: opening, transaction: ended, size: ended.count + (hasEnded ? 0 : opening.count))
+            connectionSetup: connectionSetup, transaction: ended,
+            size: ended.count + (hasEndedTransaction ? 0 : connectionSetup.count))
     }
 
     private static func write(_ speaker: Dialogue.Speaker, _ bytes: UnsafeRawBufferPointer, to words: inout [UInt8]) {
@@ -131,9 +133,9 @@ struct DialogueRecorder {
 /// Recent transcripts, in memory. Failures have a separate buffer, so that successes do not evict them. Confined to the loop.
 struct Dialogues {
     struct Transcript {
-        var opening: [UInt8]
+        var connectionSetup: [UInt8]
         var transaction: [UInt8]
-        /// The length of the text in bytes. All transcripts of a connection share one `opening`, which is counted once.
+        /// The length of the text in bytes. All transcripts of a connection share one `connectionSetup`, which is counted once.
         var size: Int
     }
 
@@ -149,15 +151,15 @@ struct Dialogues {
     }
 
     private struct DialogueBuffer {
-        var kept = Deque<StoredDialogue>()
+        var entries = Deque<StoredDialogue>()
         var size = 0
     }
 
     /// The size of each buffer in bytes, enough for about ten thousand transcripts.
-    static let limit = 4 << 20
+    static let maximumBufferSize = 4 << 20
 
-    private var successful = DialogueBuffer()
-    private var refused = DialogueBuffer()
+    private var successBuffer = DialogueBuffer()
+    private var failureBuffer = DialogueBuffer()
 
     mutating func keep(
         _ words: Transcript, of message: MessageID, attempt: UInt32, at upstream: String, _ remote: String,
@@ -165,24 +167,25 @@ struct Dialogues {
     ) {
         let kept = StoredDialogue(
             message: message, attempt: attempt, upstream: upstream, remote: remote, transcript: words)
-        if isSmooth { Dialogues.add(kept, to: &successful) } else { Dialogues.add(kept, to: &refused) }
+        if isSmooth { Dialogues.add(kept, to: &successBuffer) } else { Dialogues.add(kept, to: &failureBuffer) }
     }
 
     private static func add(_ one: StoredDialogue, to memory: inout DialogueBuffer) {
-        memory.kept.append(one)
+        memory.entries.append(one)
         memory.size += one.size
-        while memory.size > limit, let oldest = memory.kept.popFirst() { memory.size -= oldest.size }
+        while memory.size > maximumBufferSize, let oldest = memory.entries.popFirst() { memory.size -= oldest.size }
     }
 
-    func of(_ message: MessageID) -> [Dialogue] {
+    func transcripts(_ message: MessageID) -> [Dialogue] {
         var found: [Dialogue] = []
-        for memory in [successful, refused] {
-            for index in 0..<memory.kept.count where memory.kept[index].message == message {
-                let one = memory.kept[index]
+        for memory in [successBuffer, failureBuffer] {
+            for index in 0..<memory.entries.count where memory.entries[index].message == message {
+                let one = memory.entries[index]
                 found.append(
                     Dialogue(
                         upstream: one.upstream, remote: one.remote, attempt: one.attempt,
-                        lines: Dialogues.lines(one.transcript.opening) + Dialogues.lines(one.transcript.transaction)))
+                        lines: Dialogues.lines(one.transcript.connectionSetup)
+                            + Dialogues.lines(one.transcript.transaction)))
             }
         }
         return found.sorted { $0.attempt < $1.attempt }

@@ -7,35 +7,36 @@ internal import Primitives
 package struct HistoryOverview: Codable, Sendable {
     /// A change stamp for each day's file. Peers need not compare a day again while its stamp stays the same.
     package var stamps: [Int: String]
-    /// The number of frames read from each journal that this node is still following. See `CopyPlan.Inventory.reading`.
+    /// The number of frames read from each journal that this node is still following. See `CopyPlan.Inventory.framesReadByJournal`.
     package var reading: [String: Int]
 }
 
 /// This node's side of copying history between nodes, which `HistoryReplicator.swift` directs.
 extension HistoryFollower {
     package func overview() async -> Result<HistoryOverview, DatabaseError> {
-        await export { [self] history throws(DatabaseError) in
+        await runOnExportThread { [self] history throws(DatabaseError) in
             var reading: [String: Int] = [:]
             if writerFailure == nil, !upkeep.isDiskFull { reading = try history.progress(of: journalsOnDisk()) }
-            return HistoryOverview(stamps: try history.stamps, reading: reading)
+            return HistoryOverview(stamps: try history.changeStampsByDay, reading: reading)
         }
     }
 
     /// Runs `work` on the export thread, so that searches do not wait while history is copied to a peer.
-    package func export<Value: Sendable>(
+    package func runOnExportThread<Value: Sendable>(
         _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value
     ) async -> Result<Value, DatabaseError> {
-        await exports.run { [history] in Result { () throws(DatabaseError) in try work(history) } }
+        await exportThread.run { [history] in Result { () throws(DatabaseError) in try work(history) } }
     }
 
     package func wantsRows(of day: Int) async -> Bool {
-        await exports.run { [self] in
-            day >= firstDay && !upkeep.pressure.drops(day: day, today: MailHistory.day(of: Clock.wall()))
+        await exportThread.run { [self] in
+            day >= firstRetainedDay
+                && !upkeep.diskPressure.requiresTrimming(day: day, today: MailHistory.day(of: Clock.wall()))
         }
     }
 
     package func store(_ rows: SegmentRows, day: Int) async -> Result<Void, DatabaseError> {
-        await change { [self] writer throws(DatabaseError) in
+        await runOnWriterThread { [self] writer throws(DatabaseError) in
             try requireWriter(writer).store(rows, day: day, withSubjects: currentLimits.hasSubjects)
         }
     }
@@ -44,25 +45,27 @@ extension HistoryFollower {
     package func store(
         _ totals: [SegmentTotals], day: Int, hasRows: Bool, quarantines: Int
     ) async -> Result<Void, DatabaseError> {
-        await change { [self] writer throws(DatabaseError) in
+        await runOnWriterThread { [self] writer throws(DatabaseError) in
             // If a damaged file was set aside meanwhile, the rows may be gone. Skip the totals, so that they are copied again.
-            guard condition.quarantines == quarantines else { return }
+            guard condition.quarantineCount == quarantines else { return }
             try requireWriter(writer).close(day: day)
-            try history.store(totals, day: day, isExpired: day < firstDay, hasRows: hasRows)
-            if !hasRows, day >= firstDay { upkeep.recordDroppedFile("mail-\(MailHistory.date(of: day)).db", .disk) }
+            try history.store(totals, day: day, isExpired: day < firstRetainedDay, hasRows: hasRows)
+            if !hasRows, day >= firstRetainedDay {
+                upkeep.recordDroppedFile("mail-\(MailHistory.date(of: day)).db", .disk)
+            }
         }
     }
 
     package func add(_ erasures: [Erasures.Entry]) async -> Result<Void, DatabaseError> {
-        await change { [upkeep] _ throws(DatabaseError) in try upkeep.add(erasures) }
+        await runOnWriterThread { [upkeep] _ throws(DatabaseError) in try upkeep.add(erasures) }
     }
 
     package func markSwept(_ erasures: Set<Erasures.Entry>) async -> Result<Void, DatabaseError> {
-        await change { [history] _ throws(DatabaseError) in try history.erasures.markSwept(erasures) }
+        await runOnWriterThread { [history] _ throws(DatabaseError) in try history.erasures.markSwept(erasures) }
     }
 
     package func markReplaced(_ file: QuarantinedFile) async -> Result<Void, DatabaseError> {
-        await change { [upkeep] _ throws(DatabaseError) in try upkeep.markReplaced(file) }
+        await runOnWriterThread { [upkeep] _ throws(DatabaseError) in try upkeep.markReplaced(file) }
     }
 
     func requireWriter(_ writer: HistoryWriter?) throws(DatabaseError) -> HistoryWriter {

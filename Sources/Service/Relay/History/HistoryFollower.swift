@@ -40,7 +40,7 @@ package final class HistoryFollower: Sendable {
     let history: MailHistory
     let upkeep: HistoryUpkeep
     let drafts = TraceDrafts()
-    let exports = WorkThread("history-export")
+    let exportThread = WorkThread("history-export")
     let eventLog = Mutex<EventLog?>(nil)
     let isCopyingNotes = Atomic(false)
     let hasImportedFeedback = Atomic(false)
@@ -50,7 +50,7 @@ package final class HistoryFollower: Sendable {
     let log: LogWriter
     private let limits: Mutex<MailHistory.Limits>
     private let inbox = Mailbox<Work>()
-    private let searches = WorkThread("searches")
+    private let searchThread = WorkThread("searches")
     private let thread = Mutex<SystemThread?>(nil)
 
     init(_ configuration: Configuration, _ directory: DataDirectory, _ quarantined: QuarantinedItems, _ log: LogWriter)
@@ -89,7 +89,7 @@ package final class HistoryFollower: Sendable {
         }
         thread.withLock {
             $0 = SystemThread("history") { [self] in
-                log.catchingHistoryFailure { try history.recallDeliveries(for: host) }
+                log.catchingHistoryFailure { try history.loadRecentDeliveries(for: host) }
                 run(journals, traces)
             }
         }
@@ -101,13 +101,13 @@ package final class HistoryFollower: Sendable {
         migration.withLock { $0.take() }?.cancel()
         inbox.close()
         thread.withLock { $0.take() }?.join()
-        searches.stop()
-        exports.stop()
+        searchThread.stop()
+        exportThread.stop()
     }
 
     // MARK: Queries
 
-    package var isKept: Bool { limits.withLock { $0.retention != nil } }
+    package var isEnabled: Bool { limits.withLock { $0.retention != nil } }
 
     var keepsSubjects: Bool { limits.withLock { $0.retention != nil && $0.hasSubjects } }
 
@@ -122,7 +122,7 @@ package final class HistoryFollower: Sendable {
     var currentLimits: MailHistory.Limits { limits.withLock { $0 } }
 
     /// The first day within the retention period.
-    var firstDay: Int {
+    var firstRetainedDay: Int {
         let retention = currentLimits.retention ?? .zero
         guard let now = ClockWatch.timeForDeletion(retention: retention) else { return 0 }
         return MailHistory.day(of: now + (Duration.zero - retention))
@@ -150,28 +150,30 @@ package final class HistoryFollower: Sendable {
         _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value
     ) async -> Result<Value, DatabaseError> {
         await catchUp()
-        return await searches.run { [history, searchHealth] in
+        return await searchThread.run { [history, searchHealth] in
             searchHealth.observe { () throws(DatabaseError) in try work(history) }
         }
     }
 
     /// The time of the oldest stored message, the history's size, and the dates whose files are damaged.
     package func extent() async -> Result<(begin: WallTime?, size: ByteCount, damaged: [String]), DatabaseError> {
-        await searches.run { [history] in
-            Result { () throws(DatabaseError) in try (history.begin(), history.size, history.damagedDates) }
+        await searchThread.run { [history] in
+            Result { () throws(DatabaseError) in
+                try (history.earliestRetainedTime(), history.size, history.damagedDates)
+            }
         }
     }
 
     /// Erases an address, and prevents its mail up to `time` from being recorded again. Returns the number of affected rows.
     package func erase(_ address: String, at time: WallTime, key: String) async -> Result<Int, DatabaseError> {
         await catchUp()
-        return await change { [upkeep] writer throws(DatabaseError) in
+        return await runOnWriterThread { [upkeep] writer throws(DatabaseError) in
             try upkeep.erase(address, at: time, key: key, writer)
         }
     }
 
     /// Runs `work` on the history's thread, between two commits.
-    func change<Value: Sendable>(
+    func runOnWriterThread<Value: Sendable>(
         _ work: @escaping @Sendable (HistoryWriter?) throws(DatabaseError) -> Value
     ) async -> Result<Value, DatabaseError> {
         await withUnsafeContinuation { continuation in
@@ -234,9 +236,9 @@ package final class HistoryFollower: Sendable {
             let now = Clock.instant()
             let limits = currentLimits
             do throws(DatabaseError) {
-                if now >= retryAt { try upkeep.quarantine(reader?.writer) }
-                if quarantines != condition.quarantines {
-                    (reader, quarantines) = (nil, condition.quarantines)
+                if now >= retryAt { try upkeep.quarantineDamagedFiles(reader?.writer) }
+                if quarantines != condition.quarantineCount {
+                    (reader, quarantines) = (nil, condition.quarantineCount)
                     for health in [writerHealth, upkeepHealth, searchHealth] { health.reset() }
                 }
                 if limits.retention == nil {
@@ -248,7 +250,7 @@ package final class HistoryFollower: Sendable {
                                 history, classifier: classifier, directory: directory, drafts: drafts,
                                 quarantine: quarantined, log: log)
                         }
-                        reader?.writer.firstDay = firstDay
+                        reader?.writer.firstRetainedDay = firstRetainedDay
                         reader?.keepsSubjects = keepsSubjects
                         try reader?.readNewFrames(of: journals())
                     }.get()

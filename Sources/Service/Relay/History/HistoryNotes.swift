@@ -7,16 +7,17 @@ internal import Synchronization
 
 /// Stores and reads notes. Upstreams' reports, opens and clicks are kept even while the history is off.
 extension HistoryFollower {
-    package func notes(on message: MessageID) async -> Result<[MailNote.Addressed], DatabaseError> {
+    package func notes(on message: MessageID) async -> Result<[MailNote.WithSubject], DatabaseError> {
         await search { history throws(DatabaseError) in try history.notes(on: message) }
     }
 
-    func store(_ all: [MailNote.Addressed]) async throws(DatabaseError) {
-        let notes = isKept ? all : all.filter { $0.note.kind != .tag && $0.note.kind != .tracked }
+    func store(_ all: [MailNote.WithSubject]) async throws(DatabaseError) {
+        let notes = isEnabled ? all : all.filter { $0.note.kind != .tag && $0.note.kind != .tracked }
         guard !notes.isEmpty else { return }
-        try await change { [self] writer throws(DatabaseError) in
-            try requireWriter(isKept || writer != nil ? writer : HistoryWriter(history, classifier: .standard)).store(
-                notes)
+        try await runOnWriterThread { [self] writer throws(DatabaseError) in
+            try requireWriter(isEnabled || writer != nil ? writer : HistoryWriter(history, classifier: .standard))
+                .store(
+                    notes)
         }.get()
     }
 
@@ -29,7 +30,7 @@ extension HistoryFollower {
             var hasMore = false
             do throws(DatabaseError) {
                 // A damaged history file was replaced, so rebuild the index to forward all notes again.
-                if case let count = condition.quarantines, count != quarantines {
+                if case let count = condition.quarantineCount, count != quarantines {
                     try await events.index.rebuild()
                     quarantines = count
                 }

@@ -14,7 +14,7 @@ final class HistoryReader {
     typealias Journals = [(id: JournalID, committed: UInt64)]
     private typealias Position = HistoryWriter.Position
 
-    private static let window = 1 << 20
+    private static let readBufferSize = 1 << 20
     private static let rowsPerTransaction = 4000
 
     let writer: HistoryWriter
@@ -27,9 +27,9 @@ final class HistoryReader {
     private let log: LogWriter
     private var positions: [JournalID: Position] = [:]
     /// The positions that the next transaction stores.
-    private var uncommitted: [JournalID: Position] = [:]
+    private var uncommittedPositions: [JournalID: Position] = [:]
     /// The journals whose read failure was logged.
-    private var unreadable: Set<JournalID> = []
+    private var unreadableJournals: Set<JournalID> = []
 
     init(
         _ history: MailHistory, classifier: ReplyClassifier, directory: DataDirectory, drafts: TraceDrafts,
@@ -41,7 +41,7 @@ final class HistoryReader {
         self.quarantine = quarantine
         self.log = log
         writer = try HistoryWriter(history, classifier: classifier)
-        try writer.begin(at: Clock.wall())
+        try writer.recordHistoryStart(at: Clock.wall())
     }
 
     func readNewFrames(of journals: Journals) throws(DatabaseError) {
@@ -66,7 +66,7 @@ final class HistoryReader {
             if position.offset < file.layout.tail {
                 guard try !hasUnreadPart(journal, after: position.offset) else { return }
                 // The `TracePart` with these compacted frames has expired. Skip to the next frame that is still in the journal.
-                position.offset = file.layout.stored(position.offset..<file.layout.tail + 1)[0].range.lowerBound
+                position.offset = file.layout.storedExtents(position.offset..<file.layout.tail + 1)[0].range.lowerBound
             }
             let length = min(try file.size, committed)
             try scan(journal, file, from: position, length: length, afterDamage: .stop) { frame, next in
@@ -75,7 +75,9 @@ final class HistoryReader {
                     let subject = keepsSubjects ? try file.subject(of: frame) : nil
                     drafts.add(frame, subject: subject, of: journal)
                     guard isCounted else { return }
-                    try writer.read(frame, next.frames, of: journal, nodes: next.nodes) { _ in subject ?? "" }
+                    try writer.applyFrame(frame, next.lastFrameNumber, of: journal, nodes: next.nodes) { _ in
+                        subject ?? ""
+                    }
                 }
             }
         }
@@ -88,20 +90,21 @@ final class HistoryReader {
         try withFile(of: journal, at: "\(directory.historyPath)/\(journal).journal") { file in
             let size = try file.size
             var start = known
-            (start.frames, start.offset) = try skipFrames(
-                known.frames, of: journal, length: size, window: HistoryReader.window,
+            (start.lastFrameNumber, start.offset) = try skipFrames(
+                known.lastFrameNumber, of: journal, length: size, window: HistoryReader.readBufferSize,
                 read: { offset, count in try file.read(at: offset, count: count) })
             start.epoch = 0
             try scan(journal, file, from: start, length: size, afterDamage: .resynchronize) { frame, next in
-                guard next.advance(to: frame), next.frames > known.frames else { return }
+                guard next.advance(to: frame), next.lastFrameNumber > known.lastFrameNumber else { return }
                 try unlessQuarantined(frame) {
-                    try writer.read(frame, next.frames, of: journal, nodes: next.nodes, subject: keptSubject)
+                    try writer.applyFrame(
+                        frame, next.lastFrameNumber, of: journal, nodes: next.nodes, subject: keptSubject)
                 }
             }
         }
         var end = try position(of: journal)
         end.isDone = true
-        move(journal, to: end)
+        setPosition(journal, to: end)
     }
 
     /// Reads from a `TracePart` the frames that compaction removed from the journal before this reader reached them.
@@ -110,13 +113,14 @@ final class HistoryReader {
         guard part.end > position.offset else { return }
         drafts.discard(part.journal)
         do {
-            try scanTraceFrames(of: part.journal, in: try OpenFile.waitingForDescriptor(part.path, .read)) { frame in
+            try scanTraceFrames(of: part.journal, in: try OpenFile.openWaitingForDescriptor(part.path, .read)) {
+                frame in
                 guard frame.offset >= position.offset, position.advance(to: frame) else { return }
                 try unlessQuarantined(frame) {
-                    try writer.read(
-                        frame, position.frames, of: part.journal, nodes: position.nodes, subject: keptSubject)
+                    try writer.applyFrame(
+                        frame, position.lastFrameNumber, of: part.journal, nodes: position.nodes, subject: keptSubject)
                 }
-                if writer.pendingRows >= HistoryReader.rowsPerTransaction { try commit() }
+                if writer.pendingRowCount >= HistoryReader.rowsPerTransaction { try commit() }
             }
         } catch let error as DatabaseError {
             throw error
@@ -124,7 +128,7 @@ final class HistoryReader {
             log.logHistoryFailure(error)
         }
         position.offset = part.end
-        move(part.journal, to: position)
+        setPosition(part.journal, to: position)
         try commit()
     }
 
@@ -134,7 +138,7 @@ final class HistoryReader {
         switch frame.record {
         case .hold, .release, .cancel: try read()
         default:
-            try quarantine.read(frame.record.message, stage: "history") {
+            try quarantine.runUnlessQuarantined(frame.record.message, stage: "history") {
                 injectTrap(at: "history", ifNamedIn: frame.acceptedRecipients)
                 try read()
             }
@@ -159,7 +163,7 @@ final class HistoryReader {
             throw error
         } catch {
             // One unreadable file must not stop the history of the others. A journal is tried again each second.
-            guard unreadable.insert(journal).inserted else { return }
+            guard unreadableJournals.insert(journal).inserted else { return }
             log.logHistoryFailure(error)
         }
     }
@@ -170,17 +174,17 @@ final class HistoryReader {
         visit: (ScannedFrame, inout Position) throws -> Void
     ) throws {
         var position = start
-        defer { move(journal, to: position) }
+        defer { setPosition(journal, to: position) }
         _ = try scanJournal(
             journal, from: start.offset, epoch: start.epoch, length: length, afterDamage: afterDamage,
-            window: HistoryReader.window, read: { offset, count in try file.read(at: offset, count: count) },
+            window: HistoryReader.readBufferSize, read: { offset, count in try file.read(at: offset, count: count) },
             frame: { frame in
                 var next = position
                 try visit(frame, &next)
                 (next.offset, next.epoch) = (frame.end, frame.header.epoch)
                 position = next
-                guard writer.pendingRows >= HistoryReader.rowsPerTransaction else { return }
-                move(journal, to: position)
+                guard writer.pendingRowCount >= HistoryReader.rowsPerTransaction else { return }
+                setPosition(journal, to: position)
                 try commit()
             })
     }
@@ -194,21 +198,21 @@ final class HistoryReader {
         return position
     }
 
-    private func move(_ journal: JournalID, to position: Position) {
+    private func setPosition(_ journal: JournalID, to position: Position) {
         positions[journal] = position
-        uncommitted[journal] = position
+        uncommittedPositions[journal] = position
     }
 
     private func commit() throws(DatabaseError) {
-        try writer.commit(uncommitted)
-        uncommitted = [:]
+        try writer.commit(uncommittedPositions)
+        uncommittedPositions = [:]
     }
 
     private func forgetJournals(but present: Set<JournalID>) throws(DatabaseError) {
         let gone = positions.keys.filter { !present.contains($0) }
         guard !gone.isEmpty else { return }
         for id in gone { positions[id] = nil }
-        unreadable.subtract(gone)
+        unreadableJournals.subtract(gone)
         try writer.forget(journalsBut: present)
     }
 }

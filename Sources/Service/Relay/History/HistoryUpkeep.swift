@@ -10,26 +10,26 @@ package struct HistoryCondition: Sendable {
     /// Damaged files whose contents have not been restored from another node yet.
     package var quarantined: [QuarantinedFile] = []
     /// How many times a file was quarantined since the process started.
-    package var quarantines = 0
+    package var quarantineCount = 0
     /// When history was last dropped for lack of disk space, and the newest file that was affected.
-    package var trimmed: (at: WallTime, file: String)?
+    package var lastTrim: (at: WallTime, file: String)?
 }
 
-/// Maintains the history's files: limits, quarantine and erasure. `condition` and `pressure` are thread-safe. Everything else must
+/// Maintains the history's files: limits, quarantine and erasure. `condition` and `diskPressure` are thread-safe. Everything else must
 /// run on the history's thread, between the writer's commits.
 final class HistoryUpkeep: Sendable {
     private static let interval = Duration.minutes(1)
     /// How long `baton erase` waits for files to be rewritten.
-    private static let scrubbingTime = Duration.seconds(10)
-    /// A low estimate of the rewrite speed, so that `erase` starts no rewrite that would exceed `scrubbingTime`.
+    private static let scrubTimeLimit = Duration.seconds(10)
+    /// A low estimate of the rewrite speed, so that `erase` starts no rewrite that would exceed `scrubTimeLimit`.
     private static let scrubbedBytesPerSecond = 5e6
 
     private struct Schedule {
         var limitsDueAt = Instant(nanoseconds: 0)
-        var pressure = MailHistory.Pressure.none
-        /// The days that `tidy` has yet to visit; nil before the list is made.
-        var daysToTidy: [Int]?
-        var tidyAt = Instant(nanoseconds: 0)
+        var diskPressure = MailHistory.DiskPressure.none
+        /// The days that `maintainNextDay` has yet to visit; nil before the list is made.
+        var daysToMaintain: [Int]?
+        var maintenanceDueAt = Instant(nanoseconds: 0)
     }
 
     private let history: MailHistory
@@ -37,7 +37,7 @@ final class HistoryUpkeep: Sendable {
     private let node: NodeConfiguration
     private let isReplicated: Bool
     private let log: LogWriter
-    private let published = Mutex(HistoryCondition())
+    private let publishedCondition = Mutex(HistoryCondition())
     private let schedule = Mutex(Schedule())
 
     init(_ history: MailHistory, path: String, node: NodeConfiguration, isReplicated: Bool, log: LogWriter) {
@@ -48,10 +48,10 @@ final class HistoryUpkeep: Sendable {
         self.log = log
     }
 
-    var condition: HistoryCondition { published.withLock { $0 } }
+    var condition: HistoryCondition { publishedCondition.withLock { $0 } }
 
     /// `.tight` if free disk space is below 1.5 times the configured minimum, and `.critical` if it is below 1.1 times.
-    var pressure: MailHistory.Pressure {
+    var diskPressure: MailHistory.DiskPressure {
         isFreeSpaceBelow(percent: 110) ? .critical : isFreeSpaceBelow(percent: 150) ? .tight : .none
     }
 
@@ -60,35 +60,37 @@ final class HistoryUpkeep: Sendable {
 
     private func isFreeSpaceBelow(percent: UInt64) -> Bool {
         guard let space = DiskSpace(at: path) else { return false }
-        return node.isBelowMark(free: ByteCount(bytes: space.free.bytes / percent * 100), total: space.total)
+        return node.isBelowMinimumFree(free: ByteCount(bytes: space.free.bytes / percent * 100), total: space.total)
     }
 
-    var isBusy: Bool { schedule.withLock { $0.daysToTidy?.isEmpty == false && $0.tidyAt <= Clock.instant() } }
+    var isBusy: Bool {
+        schedule.withLock { $0.daysToMaintain?.isEmpty == false && $0.maintenanceDueAt <= Clock.instant() }
+    }
 
     /// Runs the maintenance steps that are due. A failed step is logged, and retried after a minute.
     func run(_ limits: MailHistory.Limits, _ writer: HistoryWriter?, health: DatabaseHealth) {
-        let (now, pressure) = (Clock.instant(), pressure)
+        let (now, pressure) = (Clock.instant(), diskPressure)
         // Until a majority of the nodes agrees on the time, delete only if disk space is low.
         let mayDelete = ClockWatch.timeForDeletion(retention: limits.retention ?? .zero) != nil || pressure > .none
         let (isBoundDue, isTidyDue) = schedule.withLock { schedule in
-            let isDue = mayDelete && now >= schedule.limitsDueAt || pressure > schedule.pressure
-            if isDue { (schedule.limitsDueAt, schedule.pressure) = (now + HistoryUpkeep.interval, pressure) }
-            return (isDue, schedule.daysToTidy != [] && now >= schedule.tidyAt)
+            let isDue = mayDelete && now >= schedule.limitsDueAt || pressure > schedule.diskPressure
+            if isDue { (schedule.limitsDueAt, schedule.diskPressure) = (now + HistoryUpkeep.interval, pressure) }
+            return (isDue, schedule.daysToMaintain != [] && now >= schedule.maintenanceDueAt)
         }
         func attempt(_ work: () throws(DatabaseError) -> Void) {
             guard case .failure(let error) = health.observe(work) else { return }
             log.logHistoryFailure(error)
             history.recordDamage(error)
-            schedule.withLock { $0.tidyAt = now + HistoryUpkeep.interval }
+            schedule.withLock { $0.maintenanceDueAt = now + HistoryUpkeep.interval }
         }
         if isBoundDue { attempt { () throws(DatabaseError) in try enforceLimits(limits, writer) } }
-        if isTidyDue { attempt { () throws(DatabaseError) in try tidy(writer) } }
+        if isTidyDue { attempt { () throws(DatabaseError) in try maintainNextDay(writer) } }
     }
 
     private func enforceLimits(_ limits: MailHistory.Limits, _ writer: HistoryWriter?) throws(DatabaseError) {
         defer { publishQuarantine() }
         try history.enforceLimits(
-            limits, now: Clock.wall(), pressure: { pressure }, close: { writer?.close(day: $0) },
+            limits, now: Clock.wall(), pressure: { diskPressure }, close: { writer?.close(day: $0) },
             dropped: recordDroppedFile)
     }
 
@@ -97,33 +99,33 @@ final class HistoryUpkeep: Sendable {
             "history-trimmed", reason == .retention ? .info : .warning,
             [.init("file", name), .init("reason", reason.rawValue)])
         guard reason == .disk, name.hasPrefix("mail-") else { return }
-        published.withLock { $0.trimmed = (Clock.wall(), max(name, $0.trimmed?.file ?? "")) }
+        publishedCondition.withLock { $0.lastTrim = (Clock.wall(), max(name, $0.lastTrim?.file ?? "")) }
     }
 
     // MARK: Quarantine
 
     /// Quarantines damaged files. This invalidates the writer's positions, so callers must watch `condition.quarantines`.
-    func quarantine(_ writer: HistoryWriter?) throws(DatabaseError) {
+    func quarantineDamagedFiles(_ writer: HistoryWriter?) throws(DatabaseError) {
         guard history.hasDamage else { return }
         writer?.closeDays()
         defer { publishQuarantine() }
         try history.quarantine(now: Clock.wall(), includingRetired: !isReplicated) { name in
             log.log("history-damaged", .warning, [.init("file", name)])
-            published.withLock { $0.quarantines += 1 }
+            publishedCondition.withLock { $0.quarantineCount += 1 }
         }
         if history.erasures.hasPending { try emptyQuarantine() }
     }
 
     func markReplaced(_ file: QuarantinedFile) throws(DatabaseError) {
         try history.markReplaced(file)
-        log.log("history-replaced", .info, [.init("file", file.original)])
+        log.log("history-replaced", .info, [.init("file", file.originalName)])
         publishQuarantine()
     }
 
     private func publishQuarantine() {
         log.catchingHistoryFailure {
-            let files = try history.quarantined.filter { !$0.isReplaced }
-            published.withLock { $0.quarantined = files }
+            let files = try history.quarantinedFiles.filter { !$0.isReplaced }
+            publishedCondition.withLock { $0.quarantined = files }
         }
     }
 
@@ -136,36 +138,38 @@ final class HistoryUpkeep: Sendable {
     /// Erases an address, and returns how many rows had it.
     func erase(_ address: String, at time: WallTime, key: String, _ writer: HistoryWriter?) throws(DatabaseError) -> Int
     {
-        let deadline = Clock.instant() + HistoryUpkeep.scrubbingTime
+        let deadline = Clock.instant() + HistoryUpkeep.scrubTimeLimit
         writer?.closeDays()
         try history.erasures.load()
         let hadPending = history.erasures.hasPending
-        // `tidy` later completes any erasure work that this call does not finish.
-        defer { if history.erasures.hasPending { restartTidying() } }
+        // `maintainNextDay` later completes any erasure work that this call does not finish.
+        defer { if history.erasures.hasPending { restartDayMaintenance() } }
         let rows = try history.erase(address, at: time, key: key)
         var isScrubbed = true
         for day in try history.days where try history.needsScrub(day) {
             let expected = Duration.seconds(Double(history.size(of: day).bytes) / HistoryUpkeep.scrubbedBytesPerSecond)
             if Clock.instant() + expected < deadline { try history.scrub(day) } else { isScrubbed = false }
         }
-        try quarantine(writer)
+        try quarantineDamagedFiles(writer)
         try emptyQuarantine()
-        if !hadPending, isScrubbed { try history.erasures.finish() }
+        if !hadPending, isScrubbed { try history.erasures.markPendingApplied() }
         return rows
     }
 
     func add(_ erasures: [Erasures.Entry]) throws(DatabaseError) {
-        if try history.erasures.add(erasures) { restartTidying() }
+        if try history.erasures.add(erasures) { restartDayMaintenance() }
     }
 
-    private func restartTidying() { schedule.withLock { ($0.daysToTidy, $0.tidyAt) = (nil, Instant(nanoseconds: 0)) } }
+    private func restartDayMaintenance() {
+        schedule.withLock { ($0.daysToMaintain, $0.maintenanceDueAt) = (nil, Instant(nanoseconds: 0)) }
+    }
 
     /// Applies pending erasures to one day's file, and publishes that day's complaints. All days are visited after start-up and
     /// after new erasures, one day per call, so that new mail is recorded in between.
-    private func tidy(_ writer: HistoryWriter?) throws(DatabaseError) {
+    private func maintainNextDay(_ writer: HistoryWriter?) throws(DatabaseError) {
         try history.erasures.load()
         var days: [Int]
-        if let untidy = schedule.withLock({ $0.daysToTidy }) { days = untidy } else { days = try history.days }
+        if let untidy = schedule.withLock({ $0.daysToMaintain }) { days = untidy } else { days = try history.days }
         if let day = days.first {
             writer?.close(day: day)
             try history.publishComplaints(of: day)
@@ -174,10 +178,10 @@ final class HistoryUpkeep: Sendable {
             days.removeFirst()
         }
         if days.isEmpty, history.erasures.hasPending {
-            try quarantine(writer)
+            try quarantineDamagedFiles(writer)
             try emptyQuarantine()
-            try history.erasures.finish()
+            try history.erasures.markPendingApplied()
         }
-        schedule.withLock { [days] in $0.daysToTidy = days }
+        schedule.withLock { [days] in $0.daysToMaintain = days }
     }
 }

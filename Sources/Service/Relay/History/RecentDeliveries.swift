@@ -5,22 +5,23 @@ internal import Primitives
 
 extension MailHistory {
     /// The maximum number of rows to load. More would delay history recording for too long after start-up.
-    private static let maximumRecalled = 200_000
-    private static let recalledPerTurn = 1000
+    private static let maximumLoadedDeliveries = 200_000
+    private static let deliveriesPerBatch = 1000
 
     /// Tells the `Node` which addresses accepted mail before start-up, so that it can recognise a provider's outage. Blocks.
-    func recallDeliveries(for host: NodeHost) throws(DatabaseError) {
+    func loadRecentDeliveries(for host: NodeHost) throws(DatabaseError) {
         var query = MailQuery()
         query.state = .delivered
-        query.limit = MailHistory.recalledPerTurn
+        query.limit = MailHistory.deliveriesPerBatch
         query.until = Clock.wall()
-        query.since = query.until + (.zero - Node.deliveryMemory)
-        for _ in 0..<MailHistory.maximumRecalled / query.limit {
+        query.since = query.until + (.zero - Node.knownRecipientRetention)
+        for _ in 0..<MailHistory.maximumLoadedDeliveries / query.limit {
             let rows = try find(query).rows
             guard let oldest = rows.last else { return }
-            let deliveries = rows.map { (address: Array("\($0.local)@\($0.domain)".utf8), at: $0.id.ulid.time) }
+            let deliveries = rows.map { (address: Array("\($0.localPart)@\($0.domain)".utf8), at: $0.id.ulid.time) }
             host.loop.post { _ in
-                host.withNode { node in for (address, time) in deliveries { node.recallDelivery(to: address, at: time) }
+                host.withNode { node in
+                    for (address, time) in deliveries { node.restorePastDelivery(to: address, at: time) }
                 }
             }
             query.until = oldest.id.ulid.time + .milliseconds(-1)

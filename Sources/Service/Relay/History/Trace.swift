@@ -8,22 +8,22 @@ package struct Trace: Sendable {
 
         package var time: WallTime
         package var node: String
-        package var what: String
+        package var summary: String
         package var mark: Mark?
     }
 
     package var id: MessageID
-    package var accepted: WallTime
+    package var acceptedAt: WallTime
     package var sender: String
     package var recipients: [String]
     package var size: ByteCount
     package var messageIDField: String
-    package var delivered: Int
+    package var deliveredCount: Int
     package var isFinished: Bool
     /// How many times another process took over the message's journal before the message was finished.
-    package var takeovers: Int
+    package var takeoverCount: Int
     /// Whether a recipient may have received the message twice.
-    package var isUncertain: Bool
+    package var mayBeDuplicated: Bool
     package var events: [Event]
     /// The application's labels for the message, as `name=value`.
     package var labels: [String] = []
@@ -35,59 +35,59 @@ struct TraceBuilder {
     private let node: String
     private var journal: JournalID?
     /// The node that wrote the frames being read. Events carry its name, so that every replica produces the same trace.
-    private var writer: String
+    private var writingNode: String
     private var accept: AcceptRecord?
     private(set) var acceptingJournal: JournalID?
     private var events: [Trace.Event] = []
     /// The indices in `events` of each attempt that has no outcome yet.
-    private var openAttempts: [UInt32: Range<Int>] = [:]
-    private var open: [UInt32: AttemptRecord] = [:]
-    private var finished: Set<UInt32> = []
-    private var delivered: Set<UInt32> = []
-    private var isUncertain = false
-    private var takeovers = 0
+    private var eventRangesByAttempt: [UInt32: Range<Int>] = [:]
+    private var unfinishedAttempts: [UInt32: AttemptRecord] = [:]
+    private var finishedRecipients: Set<UInt32> = []
+    private var deliveredRecipients: Set<UInt32> = []
+    private var mayBeDuplicated = false
+    private var takeoverCount = 0
 
     init(_ id: MessageID, node: String) {
         self.id = id
         self.node = node
-        writer = node
+        writingNode = node
     }
 
     var isFound: Bool { accept != nil }
 
     mutating func begin(_ journal: JournalID) {
         self.journal = journal
-        writer = node
+        writingNode = node
     }
 
     mutating func add(_ frame: ScannedFrame) {
         switch frame.record {
-        case .open(let record): writer = record.origin.node
+        case .open(let record): writingNode = record.origin.node
         case .accept(let record) where record.id == id: addAccept(record, frame)
         case .attempt(let record) where record.message == id: addAttempt(record)
         case .outcome(let record):
             if record.message == id { addOutcome(record) }
             if let notice = record.notice, notice.id == id { addAccept(notice, frame) }
         case .takeover(let record):
-            writer = record.owner.node
+            writingNode = record.owner.node
             addTakeover(record, frame.header.epoch)
         case .hold(let command) where command.message == id:
-            addCommand(command.removal == nil ? "held" : "cancelled (restorable for a limited time)", command)
+            addCommand(command.restorableUntil == nil ? "held" : "cancelled (restorable for a limited time)", command)
         case .release(let command) where command.message == id: addCommand("released", command)
         case .cancel(let command) where command.message == id:
             addCommand("cancelled", command)
             finish(command.recipients)
         case .redirect(let command, let upstream) where command.message == id:
             addCommand("redirected to \(upstream)", command)
-        case .uncertain(let command) where command.message == id && !isUncertain:
-            isUncertain = true
+        case .uncertain(let command) where command.message == id && !mayBeDuplicated:
+            mayBeDuplicated = true
             addEvent(command.time, "may arrive twice: \(command.reason)", .uncertain)
         case .resend(let command, let upstream) where command.message == id:
             addCommand("no delivery confirmed through \(upstream), queued again", command)
-            finished.subtract(command.recipients)
-            delivered.subtract(command.recipients)
+            finishedRecipients.subtract(command.recipients)
+            deliveredRecipients.subtract(command.recipients)
             // An operator's resend may cause a duplicate. Baton itself resends only after a final failure.
-            if command.by != "baton" { isUncertain = true }
+            if command.by != "baton" { mayBeDuplicated = true }
         default: break
         }
     }
@@ -96,8 +96,8 @@ struct TraceBuilder {
         let isAgain = accept != nil
         accept = record
         acceptingJournal = journal
-        if record.isUncertain { isUncertain = true }
-        if let concerns = record.concerns {
+        if record.isUncertain { mayBeDuplicated = true }
+        if let concerns = record.originalMessageID {
             addEvent(record.time, "generated by Baton as a report on \(concerns)")
         } else {
             var by: [String] = []
@@ -113,19 +113,19 @@ struct TraceBuilder {
     }
 
     private mutating func addAttempt(_ record: AttemptRecord) {
-        open[record.number] = record
+        unfinishedAttempts[record.number] = record
         let first = events.count
         for recipient in record.recipients {
-            addEvent(record.time, "\(name(recipient)): \(record.upstream), attempt \(record.number)")
+            addEvent(record.time, "\(recipientAddress(recipient)): \(record.upstream), attempt \(record.number)")
         }
-        openAttempts[record.number] = first..<events.count
+        eventRangesByAttempt[record.number] = first..<events.count
     }
 
     private mutating func addOutcome(_ record: OutcomeRecord) {
-        let attempt = open.removeValue(forKey: record.attempt)
+        let attempt = unfinishedAttempts.removeValue(forKey: record.attempt)
         // The remote host is recorded only with the outcome, so add it to the attempt's events now.
-        if let lines = openAttempts.removeValue(forKey: record.attempt), !record.remote.isEmpty {
-            for line in lines { events[line].what += ", \(record.remote)" }
+        if let lines = eventRangesByAttempt.removeValue(forKey: record.attempt), !record.remote.isEmpty {
+            for line in lines { events[line].summary += ", \(record.remote)" }
         }
         let took = attempt.map { " (\((record.time - $0.time).short))" } ?? ""
         for result in record.results {
@@ -134,25 +134,25 @@ struct TraceBuilder {
             let words =
                 reply + enhanced + String(decoding: result.reply, as: UTF8.self).replacing(bytes: "\n", with: " ")
             let said = words.isEmpty ? "no reply" : words
-            let next = result.due.map { ", next try \($0.clock)" } ?? (result.isHeld ? ", held" : "")
+            let next = result.due.map { ", next try \($0.timeOfDayText)" } ?? (result.isHeld ? ", held" : "")
             switch result.status {
             case .delivered:
-                delivered.insert(result.recipient)
+                deliveredRecipients.insert(result.recipient)
                 finish([result.recipient])
-                addEvent(record.time, "\(name(result.recipient)): \(said)\(took)", .delivered)
+                addEvent(record.time, "\(recipientAddress(result.recipient)): \(said)\(took)", .delivered)
             case .failed:
                 finish([result.recipient])
-                addEvent(record.time, "\(name(result.recipient)): \(said)\(took)", .failed)
+                addEvent(record.time, "\(recipientAddress(result.recipient)): \(said)\(took)", .failed)
             case .expired:
                 finish([result.recipient])
-                addEvent(record.time, "\(name(result.recipient)): expired: \(said)", .failed)
-            case .deferred: addEvent(record.time, "\(name(result.recipient)): \(said)\(took)\(next)")
-            case .notSent: addEvent(record.time, "\(name(result.recipient)): not sent: \(said)\(next)")
+                addEvent(record.time, "\(recipientAddress(result.recipient)): expired: \(said)", .failed)
+            case .deferred: addEvent(record.time, "\(recipientAddress(result.recipient)): \(said)\(took)\(next)")
+            case .notSent: addEvent(record.time, "\(recipientAddress(result.recipient)): not sent: \(said)\(next)")
             case .unanswered:
-                isUncertain = true
+                mayBeDuplicated = true
                 addEvent(
                     record.time,
-                    "\(name(result.recipient)): no reply to the final dot: it may have been delivered\(next)",
+                    "\(recipientAddress(result.recipient)): no reply to the final dot: it may have been delivered\(next)",
                     .uncertain)
             }
         }
@@ -163,38 +163,41 @@ struct TraceBuilder {
     private mutating func addTakeover(_ record: TakeoverRecord, _ epoch: UInt64) {
         // Ignore takeovers of other journals, and those after the message was finished.
         guard journal == acceptingJournal, let accept,
-            !accept.recipients.indices.allSatisfy({ finished.contains(UInt32($0)) })
+            !accept.recipients.indices.allSatisfy({ finishedRecipients.contains(UInt32($0)) })
         else { return }
-        takeovers += 1
+        takeoverCount += 1
         addEvent(record.time, "\(record.owner.node) took over journal \(journal.map(\.short) ?? "?"), epoch \(epoch)")
-        for attempt in open.values.sorted(by: { $0.number < $1.number }) {
-            isUncertain = true
+        for attempt in unfinishedAttempts.values.sorted(by: { $0.number < $1.number }) {
+            mayBeDuplicated = true
             for recipient in attempt.recipients {
                 addEvent(
                     record.time,
-                    "\(name(recipient)): attempt \(attempt.number) has no recorded "
+                    "\(recipientAddress(recipient)): attempt \(attempt.number) has no recorded "
                         + "result: uncertain, it may have been delivered",
                     .uncertain)
             }
         }
-        open = [:]
+        unfinishedAttempts = [:]
     }
 
     private mutating func addCommand(_ what: String, _ command: CommandRecord) {
-        let whom = command.recipients.isEmpty ? "" : command.recipients.map { name($0) }.joined(separator: ", ") + ": "
+        let whom =
+            command.recipients.isEmpty
+            ? "" : command.recipients.map { recipientAddress($0) }.joined(separator: ", ") + ": "
         let why = command.reason.isEmpty ? "" : ": \(command.reason)"
         addEvent(command.time, "\(whom)\(what) by \(command.by)\(why)")
     }
 
     private mutating func finish(_ recipients: [UInt32]) {
-        finished.formUnion(recipients.isEmpty ? (accept?.recipients.indices.map { UInt32($0) } ?? []) : recipients)
+        finishedRecipients.formUnion(
+            recipients.isEmpty ? (accept?.recipients.indices.map { UInt32($0) } ?? []) : recipients)
     }
 
     private mutating func addEvent(_ time: WallTime, _ what: String, _ mark: Trace.Event.Mark? = nil) {
-        events.append(Trace.Event(time: time, node: writer, what: what, mark: mark))
+        events.append(Trace.Event(time: time, node: writingNode, summary: what, mark: mark))
     }
 
-    private func name(_ recipient: UInt32) -> String {
+    private func recipientAddress(_ recipient: UInt32) -> String {
         guard let accept, Int(recipient) < accept.recipients.count else { return "recipient \(recipient)" }
         return String(decoding: accept.recipients[Int(recipient)], as: UTF8.self)
     }
@@ -202,12 +205,13 @@ struct TraceBuilder {
     func finish() -> Trace? {
         guard let accept else { return nil }
         var trace = Trace(
-            id: id, accepted: accept.time,
+            id: id, acceptedAt: accept.time,
             sender: accept.reversePath.map { String(decoding: $0, as: UTF8.self) } ?? "",
             recipients: accept.recipients.map { String(decoding: $0, as: UTF8.self) },
             size: ByteCount(bytes: accept.size), messageIDField: String(decoding: accept.messageIDField, as: UTF8.self),
-            delivered: delivered.count, isFinished: finished.count >= accept.recipients.count, takeovers: takeovers,
-            isUncertain: isUncertain, events: events)
+            deliveredCount: deliveredRecipients.count, isFinished: finishedRecipients.count >= accept.recipients.count,
+            takeoverCount: takeoverCount,
+            mayBeDuplicated: mayBeDuplicated, events: events)
         trace.areLabelsContent = StoredField.templated.occurs(in: accept.headerFields)
         trace.labels = StoredField.label.values(in: accept.headerFields)
         return trace

@@ -3,7 +3,7 @@ internal import Primitives
 internal import Synchronization
 
 /// The bytes of a deleted journal's trace file: its frames, with the message content removed.
-struct Extract {
+struct TraceFileContents {
     let journal: JournalID
     private(set) var bytes: [UInt8] = []
 
@@ -16,7 +16,7 @@ struct Extract {
 
 /// A trace file that is being built in memory, from the frames of a live journal that were read so far.
 struct TraceDraft {
-    fileprivate(set) var extract: Extract
+    fileprivate(set) var extract: TraceFileContents
     let hasSubjects: Bool
     /// The end and the epoch of the last frame that was added.
     fileprivate(set) var end: UInt64 = 0
@@ -48,21 +48,22 @@ final class TraceDrafts: Sendable {
         var size = 0
     }
 
-    private let limit: Int
+    private let maximumTotalSize: Int
     private let state = Mutex(State())
 
     /// - Parameter limit: The total size in bytes at which drafts stop growing.
-    init(limit: Int = 16 << 20) { self.limit = limit }
+    init(maximumTotalSize: Int = 16 << 20) { self.maximumTotalSize = maximumTotalSize }
 
     /// - Parameter subject: Nil if subjects are not kept.
     func add(_ frame: ScannedFrame, subject: String?, of journal: JournalID) {
         // A compacted journal needs no draft, because compaction writes its trace files.
         if case .checkpoint = frame.record { return discard(journal) }
         state.withLock { state in
-            guard state.size < limit else { return }
+            guard state.size < maximumTotalSize else { return }
             if frame.offset == 0, state.drafts[journal] == nil {
                 state.drafts[journal] = TraceDraft(
-                    extract: Extract(journal: journal), hasSubjects: subject != nil, oldestMessage: journal.ulid.time)
+                    extract: TraceFileContents(journal: journal), hasSubjects: subject != nil,
+                    oldestMessage: journal.ulid.time)
             }
             let added = state.drafts[journal]?.add(frame, subject: subject) ?? 0
             state.size += added

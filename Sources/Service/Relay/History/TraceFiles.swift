@@ -50,14 +50,16 @@ package final class TraceFiles: Sendable {
         let draft = drafts.take(journal)
         log.catchingHistoryFailure {
             let hasParts = try file.layout.tail > 0 || files().contains { $0.hasPrefix("\(journal).0") }
-            if try hasParts || !saveExtract(journal, file, continuing: draft) { try saveLastPart(journal, file) }
+            if try hasParts || !saveAsSingleFile(journal, file, continuing: draft) { try saveLastPart(journal, file) }
         }
         enforceLimits()
     }
 
     /// Writes the whole trace as one file. Returns false if the journal has a checkpoint: only a `TracePart` keeps frame offsets.
-    private func saveExtract(_ journal: JournalID, _ file: OpenJournal, continuing draft: TraceDraft?) throws -> Bool {
-        var (extract, filter, hasCheckpoint) = (Extract(journal: journal), filter(for: file), false)
+    private func saveAsSingleFile(_ journal: JournalID, _ file: OpenJournal, continuing draft: TraceDraft?) throws
+        -> Bool
+    {
+        var (extract, filter, hasCheckpoint) = (TraceFileContents(journal: journal), filter(for: file), false)
         var start: (offset: UInt64, epoch: UInt64) = (0, 0)
         // Drafts are not redacted, so use one only if no erasure can apply to it.
         if let draft, draft.hasSubjects == keepsSubjects(), !erasures.mayCover(draft.oldestMessage) {
@@ -109,7 +111,7 @@ package final class TraceFiles: Sendable {
         for name in names {
             guard let file = try TraceFiles.open("\(directory.historyPath)/\(name)") else { continue }
             let isExtract = name == "\(journal).journal"
-            var (extract, part) = (Extract(journal: journal), TracePart.Writer(journal, after: 0))
+            var (extract, part) = (TraceFileContents(journal: journal), TracePart.Writer(journal, after: 0))
             try scanTraceFrames(of: journal, in: file) { frame in
                 guard let record = try filter.record(of: frame) else { return }
                 if isExtract { try extract.add(record, of: frame) } else { try part.add(record, of: frame) }

@@ -18,7 +18,7 @@ struct TraceFilter {
 
     mutating func record(of frame: ScannedFrame) throws -> Record? {
         // Keep a quarantined message's frames, because readers track their position by frame count, but do not parse its content.
-        let subject = try quarantine.read(frame.record.message, stage: "history") {
+        let subject = try quarantine.runUnlessQuarantined(frame.record.message, stage: "history") {
             try source?.subject(of: frame) ?? ""
         }
         guard let record = frame.traceRecord(subject: subject ?? "") else { return nil }
@@ -77,11 +77,11 @@ extension OpenJournal {
     /// The decoded subject of one of this journal's frames; empty unless it is an `accept`.
     func subject(of frame: ScannedFrame) throws -> String {
         guard case .accept = frame.record else { return "" }
-        return DecodedText.subject(of: try start(of: frame))
+        return DecodedText.subject(of: try contentPrefix(of: frame))
     }
 
     /// The first bytes of the content of one of this journal's `accept` frames.
-    func start(of frame: ScannedFrame) throws -> [UInt8] {
+    func contentPrefix(of frame: ScannedFrame) throws -> [UInt8] {
         var ranges = frame.content.map { [$0] } ?? []
         if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content {
             // The first piece holds only the fields that Baton added.
@@ -89,7 +89,7 @@ extension OpenJournal {
         }
         var start: [UInt8] = []
         for range in ranges where start.count < OpenJournal.headerLimit {
-            start += try readAround(
+            start += try readToleratingBadBlocks(
                 at: range.lowerBound, count: min(range.count, OpenJournal.headerLimit - start.count))
         }
         return start

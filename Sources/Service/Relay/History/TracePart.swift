@@ -27,7 +27,7 @@ struct TracePart: Sendable {
         private let previousEnd: UInt64
         private(set) var bytes: [UInt8] = []
         /// The journal offset that a reader will infer for the next frame. If the real one differs, a `position` frame is added.
-        private var next: UInt64 = 0
+        private var nextOffset: UInt64 = 0
 
         init(_ journal: JournalID, after previousEnd: UInt64) {
             self.journal = journal
@@ -41,8 +41,8 @@ struct TracePart: Sendable {
         ///   - isRetained: The frame concerns only messages that stay in the journal.
         mutating func add(_ record: Record, of frame: ScannedFrame, isRetained: Bool = false) throws(EncodingTooLong) {
             guard !isRetained || frame.offset >= previousEnd else { return }
-            if frame.offset != next { try append(.position(frame.offset), epoch: frame.header.epoch) }
-            next = try frame.offset + append(record, epoch: frame.header.epoch)
+            if frame.offset != nextOffset { try append(.position(frame.offset), epoch: frame.header.epoch) }
+            nextOffset = try frame.offset + append(record, epoch: frame.header.epoch)
         }
 
         /// Truncates the part. No frame may be added afterwards.

@@ -66,19 +66,19 @@ extension RelayHandle {
         let (old, upstreams) = await onLoop { [self] in (server.tls, deliveries.upstreams(using: files)) }
         let (new, clients) = try await thread.run {
             Result {
-                if let problem = unreadable(files.certificate) ?? SecretFile.problem(of: files.key) {
+                if let problem = unreadableReason(files.certificate) ?? SecretFile.problem(of: files.key) {
                     throw SecretFile.Refusal(text: problem)
                 }
                 guard try TLSServerContext([files]).certificates[0].certificate.isValid(at: Clock.wall()) else {
                     throw SecretFile.Refusal(text: "\(files.certificate) has expired, or is not valid yet")
                 }
-                for listener in listeners { try listener.renew(files) }
+                for listener in listeners { try listener.reloadCertificate(files) }
                 return try (old?.renewing(files), Deliveries.readTLS(upstreams))
             }
         }.get()
         await onLoop { [self] in
             if server.tls?.server === old?.server { server.tls = new }
-            deliveries.renew(upstreams, clients)
+            deliveries.replaceTLS(upstreams, clients)
         }
     }
 }

@@ -10,7 +10,8 @@ final class ClockWatch {
 
     /// The current time for expiring records. Nil until a majority agrees on the time, and for a while after a clock step.
     static func timeForDeletion(retention: Duration) -> WallTime? {
-        Clock.agreedWall(grace: hasStepped.load(ordering: .acquiring) ? min(retention, WallTime.gracePeriod) : .zero)
+        Clock.agreedWall(
+            grace: hasStepped.load(ordering: .acquiring) ? min(retention, WallTime.expiryGracePeriod) : .zero)
     }
 
     private unowned let host: NodeHost
@@ -24,20 +25,20 @@ final class ClockWatch {
     func start() {
         host.feed(.timeAgreed(false))
         host.loop.addTurnHook { [weak self] in self?.checkForStep() }
-        host.peers?.onPeerClock = { [weak self] in self?.review() }
-        review()
+        host.peers?.onPeerClock = { [weak self] in self?.adoptMajorityTime() }
+        adoptMajorityTime()
         let host = host
-        host.loop.spawnLocal { while await host.pause(.seconds(1)) { self.review() } }
+        host.loop.spawnLocal { while await host.pause(.seconds(1)) { self.adoptMajorityTime() } }
     }
 
     /// Runs in every turn of the loop, so that the nodes follow within milliseconds if all their clocks are corrected at once.
     private func checkForStep() {
-        if !Clock.systemNow().origin.agrees(with: lastOrigin) { review() }
+        if !Clock.systemNow().origin.agrees(with: lastOrigin) { adoptMajorityTime() }
     }
 
-    private func review() {
+    private func adoptMajorityTime() {
         let own = Clock.systemNow().origin
-        if !own.agrees(with: lastOrigin) { host.peers?.refreshNow() }
+        if !own.agrees(with: lastOrigin) { host.peers?.sendHelloToAllPeers() }
         lastOrigin = own
         let size = host.peers == nil ? 1 : host.clusterSize
         guard let origin = MajorityTime.choose(own: own, peers: host.peers?.clockOrigins ?? [], nodes: size) else {

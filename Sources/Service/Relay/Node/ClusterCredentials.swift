@@ -10,9 +10,9 @@ internal import Submission
 
 /// Applies the API keys, SMTP users and DKIM keys from the cluster records and from the configuration. Confined to the loop.
 package final class ClusterCredentials {
-    private static let interval = Duration.milliseconds(250)
+    private static let refreshInterval = Duration.milliseconds(250)
     /// After this time a change is in effect on every reachable node.
-    package static let delay = interval * 2
+    package static let propagationDelay = refreshInterval * 2
     /// How long a starting node refuses all authentication while it waits for its peers' records.
     private static let catchUpTimeout = Duration.seconds(10)
 
@@ -36,12 +36,12 @@ package final class ClusterCredentials {
         apply(Set(DecodedCredentials.kinds))
     }
 
-    deinit { worker.abandon() }
+    deinit { worker.stopWithoutWaiting() }
 
     func start() {
         let host = host
         host.loop.spawnLocal {
-            while await host.pause(self.isCatchingUp ? .milliseconds(20) : ClusterCredentials.interval) {
+            while await host.pause(self.isCatchingUp ? .milliseconds(20) : ClusterCredentials.refreshInterval) {
                 await self.refresh()
             }
         }
@@ -65,20 +65,20 @@ package final class ClusterCredentials {
         }
         guard let deadline = catchUpDeadline else { return }
         // Start the timeout only once a peer is reachable, unless this node can accept mail without peers.
-        if !host.peerNames.isEmpty, host.livePeers.isEmpty, host.admission() != nil {
+        if !host.peerNames.isEmpty, host.livePeers.isEmpty, host.admissionRefusal() != nil {
             catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout
         } else if hasCaughtUp || Clock.instant() >= deadline {
             (catchUpDeadline, host.keys.isCatchingUp) = (nil, false)
         }
     }
 
-    private var isReadyWithoutPeers: Bool { host.admission() == nil && host.peerNames.isEmpty }
+    private var isReadyWithoutPeers: Bool { host.admissionRefusal() == nil && host.peerNames.isEmpty }
 
     private func changedRecords() -> [String: DecodedCredentials.Snapshot] {
         var changed: [String: DecodedCredentials.Snapshot] = [:]
         for kind in DecodedCredentials.kinds {
             let changes = host.withNode { $0.recordChanges(ofKind: kind) }
-            guard changes != decoded.changes[kind] else { continue }
+            guard changes != decoded.changeCounts[kind] else { continue }
             changed[kind] = (changes, host.withNode { $0.records(prefix: kind + "/", at: Clock.now()) })
         }
         return changed
@@ -94,7 +94,7 @@ package final class ClusterCredentials {
             pipeline.applyTracking(of: users.map { $0.user as any Credential } + keys.map { $0.key as any Credential })
         }
         guard !kinds.isDisjoint(with: [StoredDomainKey.kind, StoredDomainKey.Activation.kind]) else { return }
-        managedKeys = ManagedKey.ranked(decoded.domainKeys.values, by: decoded.activations.values)
+        managedKeys = ManagedKey.assigningStates(decoded.domainKeys.values, by: decoded.activations.values)
         let replacedFields = configuration.fieldsReplacedByUpstreams
         let signing = managedKeys.filter { $0.state == .signing }.map { managed in
             var key = managed.key
@@ -130,7 +130,7 @@ private struct DecodedCredentials: Sendable {
 
     static let kinds = [SendingKey.kind, StoredUser.kind, StoredDomainKey.kind, StoredDomainKey.Activation.kind]
 
-    private(set) var changes: [String: UInt64] = [:]
+    private(set) var changeCounts: [String: UInt64] = [:]
     private(set) var keys = Cache<(key: SendingKey, logins: [Login])>()
     private(set) var users = Cache<(user: StoredUser, logins: [Login])>()
     private(set) var domainKeys = Cache<ManagedKey>()
@@ -141,6 +141,6 @@ private struct DecodedCredentials: Sendable {
         users.update(snapshots[StoredUser.kind]) { StoredUser($0).map { ($0, Login.all(of: $0)) } }
         domainKeys.update(snapshots[StoredDomainKey.kind]) { StoredDomainKey($0).flatMap(ManagedKey.init) }
         activations.update(snapshots[StoredDomainKey.Activation.kind]) { StoredDomainKey.Activation($0) }
-        changes.merge(snapshots.mapValues(\.changes)) { _, new in new }
+        changeCounts.merge(snapshots.mapValues(\.changes)) { _, new in new }
     }
 }

@@ -8,18 +8,18 @@ struct DrainSchedule {
     /// How long a node without clients waits for a slow balancer.
     private static let idleWait = Duration.seconds(3)
 
-    let began: Instant
+    let startedAt: Instant
     var end: Instant
     /// When the load balancers noticed the drain. The drain waits only for connections that were open by then.
     private(set) var balancerNoticedAt: Instant?
 
     init(at now: Instant, timeout: Duration) {
-        began = now
+        startedAt = now
         end = now + timeout
     }
 
     /// When the handover begins at the latest.
-    var clientsEnd: Instant { began + (end - began - min((end - began) / 5, .seconds(30))) }
+    var clientDeadline: Instant { startedAt + (end - startedAt - min((end - startedAt) / 5, .seconds(30))) }
 
     /// Returns a new schedule that ends `timeout` from now, unless this one ends sooner.
     func shortened(to timeout: Duration, at now: Instant) -> DrainSchedule {
@@ -33,14 +33,14 @@ struct DrainSchedule {
     ///   - isInRotation: Whether a balancer may still send clients here.
     ///   - lastUse: When a client last sent a message or a request.
     mutating func stage(at now: Instant, isInRotation: Bool, lastUse: Instant?) -> DrainStage {
-        guard now < clientsEnd else { return .closed }
+        guard now < clientDeadline else { return .closed }
         if balancerNoticedAt == nil {
-            let isIdle = lastUse.map { now - $0 >= ClientPauses.maximum } ?? true
-            if isInRotation, !isIdle || now - began < DrainSchedule.idleWait { return .announced }
+            let isIdle = lastUse.map { now - $0 >= ClientPauses.maximumIdleThreshold } ?? true
+            if isInRotation, !isIdle || now - startedAt < DrainSchedule.idleWait { return .announced }
             balancerNoticedAt = now
         }
-        let (time, left) = (clientsEnd - began, clientsEnd - now)
+        let (time, left) = (clientDeadline - startedAt, clientDeadline - now)
         if left <= min(time / 10, .seconds(2)) { return .endingAfterMessages }
-        return left <= time / 2 ? .endingAtChecks : .noticed
+        return left <= time / 2 ? .endingAtNoopOrReset : .noticedByBalancers
     }
 }

@@ -20,7 +20,7 @@ package final class EventRing: Sendable {
 
     private struct State: Sendable {
         var events = Deque<Event>()
-        var last: UInt64 = 0
+        var lastSequence: UInt64 = 0
     }
 
     private let node: String
@@ -33,8 +33,8 @@ package final class EventRing: Sendable {
     /// Returns events oldest first. A sequence number beyond the last one is from an earlier process, and selects all events.
     package func events(after sequence: UInt64, limit: Int = EventRing.limit) -> [Event] {
         state.withLock { state in
-            let after = sequence > state.last ? 0 : sequence
-            let count = min(UInt64(state.events.count), state.last - after)
+            let after = sequence > state.lastSequence ? 0 : sequence
+            let count = min(UInt64(state.events.count), state.lastSequence - after)
             let first = state.events.count - Int(count)
             return (first..<state.events.count).prefix(max(0, limit)).map { state.events[$0] }
         }
@@ -43,22 +43,22 @@ package final class EventRing: Sendable {
     package func add(_ name: StaticString, _ fields: [LogWriter.Field] = []) {
         let now = Clock.wall()
         state.withLock { state in
-            state.last += 1
+            state.lastSequence += 1
             state.events.append(
-                Event(sequence: state.last, time: now, node: node, name: name.description, fields: fields))
+                Event(sequence: state.lastSequence, time: now, node: node, name: name.description, fields: fields))
             if state.events.count > EventRing.limit { _ = state.events.popFirst() }
         }
     }
 
     func add(_ logEvent: LogEvent) {
-        guard logEvent.isEvent else { return }
+        guard logEvent.belongsInEventRing else { return }
         let (name, fields) = logEvent.nameAndFields
         add(name, fields)
     }
 }
 
 extension LogEvent {
-    fileprivate var isEvent: Bool {
+    fileprivate var belongsInEventRing: Bool {
         switch self {
         case .accepted, .result, .done, .suppressed, .resent: false
         default: true

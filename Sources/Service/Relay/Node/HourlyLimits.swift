@@ -23,21 +23,23 @@ final class HourlyLimits {
 
     func start() {
         guard host.peers != nil else { return }
-        exchange()
+        gossipUsage()
     }
 
-    private func exchange() {
+    private func gossipUsage() {
         guard !host.isStopped else { return }
         let now = Clock.now()
         if host.server?.hasUserLimits == true || host.keys.hasLimits {
-            for said in host.withNode({ $0.gossipValues(HourlyUse.key, at: now) }) { usage.absorb(said, at: now.wall) }
-            host.feed(.describe(HourlyUse.key, usage.publish(at: now.wall)))
+            for said in host.withNode({ $0.gossipValues(HourlyUse.gossipKey, at: now) }) {
+                usage.mergeGossip(said, at: now.wall)
+            }
+            host.feed(.describe(HourlyUse.gossipKey, usage.encodeForGossip(at: now.wall)))
         }
-        host.loop.timer(at: now.instant + HourlyLimits.gossipInterval) { [weak self] in self?.exchange() }
+        host.loop.timer(at: now.instant + HourlyLimits.gossipInterval) { [weak self] in self?.gossipUsage() }
     }
 
     func check(_ quota: Quota) -> HourlyUse.Reservation {
-        usage.ask(quota.user, recipients: 1, quota.limits, at: Clock.wall())
+        usage.checkLimits(quota.user, recipients: 1, quota.limits, at: Clock.wall())
     }
 
     func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Reservation {
@@ -46,7 +48,7 @@ final class HourlyLimits {
 
     private func reserve(_ question: QuotaRequest) async -> HourlyUse.Reservation {
         let living = host.withNode { $0.live(at: Clock.now()) }
-        if let counter = HourlyUse.counter(of: question.user, among: living), counter != localNode,
+        if let counter = HourlyUse.countingNode(of: question.user, among: living), counter != localNode,
             let answer = await host.peerRequests.ask(counter, question.encoded, timeout: HourlyLimits.timeout),
             let taken = HourlyUse.Reservation(answer: answer)
         {
@@ -62,7 +64,7 @@ final class HourlyLimits {
         QuotaRequest(what).map {
             usage.reserve(
                 $0.user, messages: $0.messages, recipients: $0.recipients, $0.limits, at: Clock.wall()
-            ).answer
+            ).encodedResponse
         }
     }
 }
@@ -90,10 +92,10 @@ private struct QuotaRequest {
         writer.writeString(user)
         // 0 encodes "no limit", since real limits are positive.
         for number in [recipients, limits.messages ?? 0, limits.recipients ?? 0] {
-            writer.writeVariable(UInt64(max(0, number)))
+            writer.writeVarint(UInt64(max(0, number)))
         }
         // Older nodes stop reading here, and count one message.
-        if messages > 1 { writer.writeVariable(UInt64(messages)) }
+        if messages > 1 { writer.writeVarint(UInt64(messages)) }
         return writer.bytes
     }
 
@@ -103,13 +105,13 @@ private struct QuotaRequest {
         do throws(MalformedBytes) {
             _ = try reader.read(UInt8.self)
             user = try reader.readText()
-            recipients = Int(UInt32(clamping: try reader.readVariable()))
+            recipients = Int(UInt32(clamping: try reader.readVarint()))
             let (messages, recipients) = (
-                Int(clamping: try reader.readVariable()), Int(clamping: try reader.readVariable())
+                Int(clamping: try reader.readVarint()), Int(clamping: try reader.readVarint())
             )
             limits = HourlyUse.Limits(
                 messages: messages == 0 ? nil : messages, recipients: recipients == 0 ? nil : recipients)
-            self.messages = reader.isAtEnd ? 1 : Int(UInt32(clamping: try reader.readVariable()))
+            self.messages = reader.isAtEnd ? 1 : Int(UInt32(clamping: try reader.readVarint()))
         } catch {
             return nil
         }
@@ -118,19 +120,19 @@ private struct QuotaRequest {
 
 extension HourlyUse.Reservation {
     /// The encoded response: the seconds to wait, 0 if granted, or `UInt64.max` if it can never be granted.
-    fileprivate var answer: [UInt8] {
+    fileprivate var encodedResponse: [UInt8] {
         var writer = ByteWriter()
         switch self {
-        case .granted: writer.writeVariable(0)
-        case .wait(let time): writer.writeVariable(UInt64(max(1, time.inSeconds.rounded(.up))))
-        case .never: writer.writeVariable(.max)
+        case .granted: writer.writeVarint(0)
+        case .wait(let time): writer.writeVarint(UInt64(max(1, time.inSeconds.rounded(.up))))
+        case .never: writer.writeVarint(.max)
         }
         return writer.bytes
     }
 
     fileprivate init?(answer: [UInt8]) {
         var reader = ByteReader(answer)
-        guard let seconds = try? reader.readVariable(), reader.isAtEnd else { return nil }
+        guard let seconds = try? reader.readVarint(), reader.isAtEnd else { return nil }
         self = seconds == 0 ? .granted : seconds == .max ? .never : .wait(.seconds(Int64(clamping: seconds)))
     }
 }

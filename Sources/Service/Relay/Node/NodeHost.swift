@@ -49,7 +49,7 @@ package final class NodeHost: @unchecked Sendable {
     var peers: Peers?
     /// Nil until the configuration enables feedback from upstreams.
     private(set) var feedback: FeedbackRecorder?
-    var mail: HistoryFollower?
+    var historyFollower: HistoryFollower?
     var hourlyLimits: HourlyLimits?
     /// Nil until cluster version 2 is active.
     var store: StoreHost?
@@ -69,20 +69,20 @@ package final class NodeHost: @unchecked Sendable {
 
     private var effects: [NodeEffect] = []
     /// Events that arrived while effects were running.
-    private var queue: [NodeEvent] = []
-    private var isRunning = false
+    private var pendingEvents: [NodeEvent] = []
+    private var isHandlingEvents = false
     var diskJobs: [DiskThread.Job] = []
     private var logEntries: [LogWriter.Entry] = []
 
     private var nextTicket: UInt64 = 1
-    private var submissions: [UInt64: UnsafeContinuation<SubmissionAnswer, Never>] = [:]
-    private var commands: [UInt64: (CommandAnswer) -> Void] = [:]
-    var recordings: [UInt64: UnsafeContinuation<RecordOutcome, Never>] = [:]
+    private var submissionWaiters: [UInt64: UnsafeContinuation<SubmissionAnswer, Never>] = [:]
+    private var commandCallbacks: [UInt64: (CommandAnswer) -> Void] = [:]
+    var recordWriteWaiters: [UInt64: UnsafeContinuation<RecordOutcome, Never>] = [:]
     private var streams: [StreamID: StreamFlow] = [:]
     /// Known peers, ordered so that the last entry for a node name is that node's current disk.
-    var knownPeers: [Acquaintance] = []
-    var draining: Draining
-    private var ticks: DeadlineTimer?
+    var knownPeers: [KnownPeer] = []
+    var draining: DrainState
+    private var tickTimer: DeadlineTimer?
     private var cachedQueueCount: (queue: QueueCount, until: Instant)?
     private(set) var isStopped = false
 
@@ -97,23 +97,23 @@ package final class NodeHost: @unchecked Sendable {
         quarantine = surroundings.quarantine
         dataPath = surroundings.dataPath
         terminateProcess = surroundings.terminateProcess
-        draining = Draining(timeout: surroundings.drainTimeout)
+        draining = DrainState(timeout: surroundings.drainTimeout)
     }
 
     /// Claims the journals, and starts accepting mail once the disk and the peers respond. Call it on the loop.
     func start() {
-        ticks = DeadlineTimer(on: loop) { [weak self] in self?.feed(.tick) }
+        tickTimer = DeadlineTimer(on: loop) { [weak self] in self?.feed(.tick) }
         clock.start()
         loop.addTurnHook { [weak self] in self?.endTurn() }
         openStoreIfActive(isNew: false)
-        isRunning = true
+        isHandlingEvents = true
         node.start(at: Clock.now(), into: &effects)
         carryOut()
-        handleQueue()
-        isRunning = false
+        handlePendingEvents()
+        isHandlingEvents = false
     }
 
-    func begin(_ recorder: FeedbackRecorder, _ pipeline: Pipeline) {
+    func startFeedback(_ recorder: FeedbackRecorder, _ pipeline: Pipeline) {
         guard feedback == nil else { return }
         feedback = recorder
         recorder.start(with: self, pipeline)
@@ -122,11 +122,11 @@ package final class NodeHost: @unchecked Sendable {
 
     func stop() {
         isStopped = true
-        ticks?.cancel()
+        tickTimer?.cancel()
         draining.cancelTimer(on: loop)
         peerRequests.stop()
-        for continuation in recordings.values { continuation.resume(returning: .unanswered) }
-        recordings = [:]
+        for continuation in recordWriteWaiters.values { continuation.resume(returning: .unanswered) }
+        recordWriteWaiters = [:]
         // Pass the queued entries to the log now, because the process may exit before the end of this loop turn.
         log.log(all: &logEntries)
     }
@@ -136,27 +136,27 @@ package final class NodeHost: @unchecked Sendable {
     package func feed(_ event: NodeEvent) {
         assert(loop.isCurrent, "the node is touched off its loop")
         guard !isStopped else { return }
-        guard !isRunning else { return queue.append(event) }
-        isRunning = true
+        guard !isHandlingEvents else { return pendingEvents.append(event) }
+        isHandlingEvents = true
         node.handle(event, at: Clock.now(), into: &effects)
         carryOut()
-        handleQueue()
-        isRunning = false
+        handlePendingEvents()
+        isHandlingEvents = false
     }
 
     func feed(_ events: [NodeEvent]) {
         for event in events { feed(event) }
     }
 
-    private func handleQueue() {
-        if queue.isEmpty { return }
+    private func handlePendingEvents() {
+        if pendingEvents.isEmpty { return }
         var next = 0
-        while next < queue.count {
-            node.handle(queue[next], at: Clock.now(), into: &effects)
+        while next < pendingEvents.count {
+            node.handle(pendingEvents[next], at: Clock.now(), into: &effects)
             next += 1
             carryOut()
         }
-        queue.removeAll(keepingCapacity: true)
+        pendingEvents.removeAll(keepingCapacity: true)
     }
 
     // MARK: Effects
@@ -179,7 +179,7 @@ package final class NodeHost: @unchecked Sendable {
         case .quarantineChanged(let items): quarantine.replace(with: items)
         case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
         case .answer(let ticket, let answer):
-            submissions.removeValue(forKey: ticket.number)?.resume(returning: answer)
+            submissionWaiters.removeValue(forKey: ticket.number)?.resume(returning: answer)
         case .streamDurable(let stream, let bytes): streams[stream]?.markDurable(bytes)
         case .streamLost(let stream): streams[stream]?.markLost()
         case .findHosts(let upstream, let domain): deliveries?.findHosts(of: domain, by: upstream)
@@ -191,10 +191,10 @@ package final class NodeHost: @unchecked Sendable {
         case .interrupt(let connection, let transaction): deliveries?.interrupt(connection, transaction)
         case .close(let connection): deliveries?.close(connection)
         case .commandAnswer(let ticket, let answer):
-            commands.removeValue(forKey: ticket.number)?(answer)
+            commandCallbacks.removeValue(forKey: ticket.number)?(answer)
         case .recorded(let ticket, let refused):
             let outcome = refused.map { RecordOutcome.refused($0) } ?? .done
-            recordings.removeValue(forKey: ticket.number)?.resume(returning: outcome)
+            recordWriteWaiters.removeValue(forKey: ticket.number)?.resume(returning: outcome)
         case .forgotten(let peer): forget(peer)
         case .asked(let peer, let ask): peerRequests.handleRequest(by: peer, ask)
         case .answered(let peer, let answer): peerRequests.handleResponse(by: peer, answer)
@@ -222,7 +222,7 @@ package final class NodeHost: @unchecked Sendable {
     /// Reads the stored fields of the accept frame at this offset; nil if the read fails.
     func storedFields(at offset: UInt64, of content: ContentReference) async -> [String]? {
         var header = content
-        (header.frame, header.runs) = (nil, [ContentPiece(offset: offset, count: UInt32(FrameHeader.size))])
+        (header.frame, header.byteRanges) = (nil, [ContentPiece(offset: offset, count: UInt32(FrameHeader.size))])
         await waitUntilWritten(header)
         let (files, journal) = (disk.files, content.journal)
         return await reader.run {
@@ -247,21 +247,23 @@ package final class NodeHost: @unchecked Sendable {
 
     private func endTurn() {
         if !isStopped {
-            isRunning = true
+            isHandlingEvents = true
             node.endTurn(at: Clock.now(), into: &effects)
             carryOut()
             // Events caused by these effects belong to this turn too.
-            while !queue.isEmpty {
-                handleQueue()
+            while !pendingEvents.isEmpty {
+                handlePendingEvents()
                 node.endTurn(at: Clock.now(), into: &effects)
                 carryOut()
             }
-            isRunning = false
+            isHandlingEvents = false
         }
-        if let server, server.opensWhenReady, credentials?.isCatchingUp != true, admission() == nil { open(server) }
+        if let server, server.opensWhenReady, credentials?.isCatchingUp != true, admissionRefusal() == nil {
+            open(server)
+        }
         disk.enqueue(&diskJobs)
         if !logEntries.isEmpty { log.log(all: &logEntries) }
-        if !isStopped, let deadline = withNode({ $0.nextDeadline() }) { ticks?.fire(by: deadline) }
+        if !isStopped, let deadline = withNode({ $0.nextDeadline() }) { tickTimer?.fire(by: deadline) }
     }
 
     private func open(_ server: SMTPServer) {
@@ -308,7 +310,7 @@ extension NodeHost {
         // If deduplicated by content, a repeat counts as a retry only if the client missed the reply, so watch for a disconnect.
         let isWatched = client != nil && submission.fingerprint?.kind == .content
         let answer = await withUnsafeContinuation { continuation in
-            submissions[ticket.number] = continuation
+            submissionWaiters[ticket.number] = continuation
             feed(.submitted(ticket, submission))
             if isWatched { client?.whenPeerEnds = { [self] in feed(.submitterGone(id)) } }
         }
@@ -346,7 +348,7 @@ extension NodeHost {
         return await withUnsafeContinuation { continuation in
             for (index, event) in events.enumerated() {
                 let ticket = takeTicket()
-                commands[ticket.number] = { answer in
+                commandCallbacks[ticket.number] = { answer in
                     answers[index] = answer
                     left -= 1
                     if left == 0 { continuation.resume(returning: answers) }
@@ -362,7 +364,7 @@ extension NodeHost {
             return withNode { $0.status(at: Clock.now(), counted: cachedQueueCount.queue) }
         }
         var count = QueueCount()
-        while !withNode({ $0.count(&count, most: NodeHost.countedPerTurn, at: Clock.now()) }) {
+        while !withNode({ $0.count(&count, most: NodeHost.messagesCountedPerTurn, at: Clock.now()) }) {
             // On cancellation, return the partial count without caching it.
             do { try await loop.sleep(until: Clock.instant()) } catch {
                 return withNode { $0.status(at: Clock.now(), counted: count) }
@@ -378,13 +380,13 @@ extension NodeHost {
     /// Scans the queue over several turns, so that mail and heartbeats are not delayed.
     func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
         var walk = QueueWalk(filter, limit: limit)
-        while !withNode({ $0.advance(&walk, most: NodeHost.listedPerTurn, at: Clock.now()) }) {
+        while !withNode({ $0.advance(&walk, most: NodeHost.messagesListedPerTurn, at: Clock.now()) }) {
             do { try await loop.sleep(until: Clock.instant()) } catch { break }
         }
-        return withNode { $0.found(walk) }
+        return withNode { $0.searchResult(walk) }
     }
 
-    private static let listedPerTurn = 5000
-    private static let countedPerTurn = 20_000
+    private static let messagesListedPerTurn = 5000
+    private static let messagesCountedPerTurn = 20_000
 
 }

@@ -16,8 +16,8 @@ extension NodeHost {
         switch request {
         case .send(let peer, let message): peers?.send(message, to: peer)
         case .disk(let request): diskJobs.append(.request(request))
-        case .knock(let peer): peers?.probeLiveness(peer)
-        case .met(let peer): recordContact(peer)
+        case .probePort(let peer): peers?.probeLiveness(peer)
+        case .rememberPeerDisk(let peer): recordContact(peer)
         case .stop(let reason):
             log.log("broken-promise", .error, [.init("reason", reason)])
             // Flush the log now, because `terminateProcess` exits without doing so.
@@ -34,7 +34,7 @@ extension NodeHost {
 
     // MARK: Known peers
 
-    func restorePeers(_ all: [Acquaintance]) {
+    func restorePeers(_ all: [KnownPeer]) {
         knownPeers = all
         for one in all { peers?.addKnownPeer(one.replica, address: one.address, incarnation: one.incarnation) }
     }
@@ -78,14 +78,14 @@ extension NodeHost {
         let known = knownPeers.first { $0.replica == peer }
         knownPeers.removeAll { $0.replica == peer }
         knownPeers.append(
-            Acquaintance(
+            KnownPeer(
                 peer, address: address ?? known?.address ?? "", incarnation: incarnation ?? known?.incarnation ?? 0))
-        diskJobs.append(.storeAcquainted(knownPeers))
+        diskJobs.append(.storeKnownPeers(knownPeers))
     }
 
     func forget(_ peer: ReplicaID) {
         knownPeers.removeAll { $0.replica == peer }
-        diskJobs.append(.storeAcquainted(knownPeers))
+        diskJobs.append(.storeKnownPeers(knownPeers))
         peers?.forget(peer)
         log("node-forgotten", .info, [.init("peer", peer.node), .init("disk", peer.disk.description)])
     }
@@ -93,15 +93,15 @@ extension NodeHost {
     // MARK: Record writes
 
     /// Feeds a record write to the node, and waits up to `timeout` for a majority to confirm it.
-    func record(within timeout: Duration, _ event: (Ticket) -> NodeEvent) async -> RecordOutcome {
+    func writeRecord(within timeout: Duration, _ event: (Ticket) -> NodeEvent) async -> RecordOutcome {
         guard !isStopped else { return .unanswered }
         let ticket = takeTicket()
         let timer = loop.timer(at: Clock.instant() + timeout) { [weak self] in
-            self?.recordings.removeValue(forKey: ticket.number)?.resume(returning: .unanswered)
+            self?.recordWriteWaiters.removeValue(forKey: ticket.number)?.resume(returning: .unanswered)
         }
         defer { loop.cancel(timer) }
         return await withUnsafeContinuation { continuation in
-            recordings[ticket.number] = continuation
+            recordWriteWaiters[ticket.number] = continuation
             feed(event(ticket))
         }
     }

@@ -8,20 +8,20 @@ extension NodeHost {
     /// Nil unless a drain is waiting for clients.
     var drainProgress: DrainProgress? {
         guard case .waitingForClients(let schedule) = draining.phase, let server else { return nil }
-        let (time, limit) = (schedule.balancerNoticedAt ?? schedule.began, DrainProgress.maximumClients)
+        let (time, limit) = (schedule.balancerNoticedAt ?? schedule.startedAt, DrainProgress.maximumClients)
         let smtp = server.busySessions(openedBy: time, limit: limit)
         var busy = smtp.first.map {
-            DrainProgress.Client(listener: $0.listener, address: $0.client, user: $0.user, sent: $0.messages)
+            DrainProgress.Client(listener: $0.listener, address: $0.client, user: $0.user, sent: $0.messageCount)
         }
         var count = smtp.count
         for listener in draining.listeners {
-            let clients = listener.all.filter { $0.opened <= time }
+            let clients = listener.all.filter { $0.openedAt <= time }
             count += clients.count
-            busy += clients.sorted { $0.opened < $1.opened }.prefix(limit - busy.count).map {
-                DrainProgress.Client(listener: listener.listener, address: $0.address, user: "", sent: $0.requests)
+            busy += clients.sorted { $0.openedAt < $1.openedAt }.prefix(limit - busy.count).map {
+                DrainProgress.Client(listener: listener.listener, address: $0.address, user: "", sent: $0.requestCount)
             }
         }
-        let left = max(.zero, schedule.clientsEnd - Clock.instant())
+        let left = max(.zero, schedule.clientDeadline - Clock.instant())
         return DrainProgress(
             awaitsBalancer: schedule.balancerNoticedAt == nil, secondsLeft: Int(left.inSeconds.rounded(.up)),
             connections: count,

@@ -9,7 +9,7 @@ package import Tracking
 /// The node's interface for SMTP sessions and the submission pipeline. The methods for streams and submissions are in
 /// `NodeHost.swift`, and those for incoming reports in `ReportMail.swift`.
 extension NodeHost: NodeGateway {
-    package func admission() -> Reply? { withNode { $0.admission(at: Clock.now()) } }
+    package func admissionRefusal() -> Reply? { withNode { $0.admissionRefusal(at: Clock.now()) } }
 
     package func suspensionReply(forSender sender: Address?, user: String) -> Reply? {
         withNode { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }
@@ -60,8 +60,8 @@ extension NodeHost: NodeGateway {
 
     package var recordsEvents: Bool { eventHost != nil }
 
-    package func postsBounces(of user: String) -> Bool {
-        eventHost?.followWebhooks()
+    package func hasBounceWebhook(of user: String) -> Bool {
+        eventHost?.syncWebhookSenders()
         return eventHost?.log.webhooks.contains { $0.covers(user: user) && $0.events.contains(.bounced) } == true
     }
 

@@ -25,7 +25,7 @@ package final class NodeRunner: Sendable {
     package struct Options: Sendable {
         package var logDescriptor: CInt = STDOUT_FILENO
         /// How many bytes of a journal file are zero-filled at a time.
-        package var zeroedAhead = ByteCount(bytes: JournalFile.chunk)
+        package var zeroFillChunkSize = ByteCount(bytes: JournalFile.zeroFillChunkSize)
         package var traceLimits = TraceFiles.Limits()
         /// The software version announced to peers.
         package var version = ""
@@ -49,8 +49,8 @@ package final class NodeRunner: Sendable {
     private let directory: DataDirectory
     private let log: LogWriter
     private let workers: [WorkThread]
-    private let mail: HistoryFollower
-    private let isEnding = Atomic<Bool>(false)
+    private let historyFollower: HistoryFollower
+    private let isShuttingDown = Atomic<Bool>(false)
 
     /// Recovers the data directory and starts the node. Returns once the SMTP addresses are bound. The listeners open later, when
     /// the disk and the peers have responded.
@@ -70,11 +70,12 @@ package final class NodeRunner: Sendable {
         let loginWorker = WorkThread("logins")
         let tracer = WorkThread("traces")
         workers = [reader, background, loginWorker, tracer]
-        mail = HistoryFollower(configuration, directory, quarantine, log)
+        historyFollower = HistoryFollower(configuration, directory, quarantine, log)
         let history = TraceFiles(
-            directory: directory, limits: options.traceLimits, erasures: mail.erasures, drafts: mail.drafts,
+            directory: directory, limits: options.traceLimits, erasures: historyFollower.erasures,
+            drafts: historyFollower.drafts,
             quarantine: quarantine, log: log,
-            keepsSubjects: { [mail] in mail.keepsSubjects })
+            keepsSubjects: { [historyFollower] in historyFollower.keepsSubjects })
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
         let found = try NodeRunner.recover(directory, into: &node, log)
         quarantine.replace(with: node.recover(crashes: crashFile?.crashes ?? [], at: Clock.now()))
@@ -82,7 +83,7 @@ package final class NodeRunner: Sendable {
         let loop = loop
         disk = DiskThread(
             directory: directory, ledger: found.ledger, made: found.createdJournals, files: JournalFiles(),
-            chunk: options.zeroedAhead.bytes,
+            zeroFillChunkSize: options.zeroFillChunkSize.bytes,
             helpers: DiskThread.Helpers(
                 reader: reader, background: background, saveTraces: { history.save($0, $1) },
                 traceFilter: { history.filter(for: $0) }, trimTraces: { history.enforceLimits() },
@@ -100,13 +101,13 @@ package final class NodeRunner: Sendable {
         let resolver = try Resolver(on: loop)
         let pipeline = Pipeline(configuration, node: host, loop: loop, log: log, composer: reader)
         let server = SMTPServer(
-            pipeline, pool: pool, tls: try ClientTLS(configuration.smtp), room: configuration.roomForClients,
+            pipeline, pool: pool, tls: try ClientTLS(configuration.smtp), room: configuration.smtpClientCapacity,
             loginSecret: try loginSecret(configuration, directory), loginWorker: loginWorker)
         let deliveries = try Deliveries(
             host: host, upstreams: configuration.upstreams, hostname: configuration.smtp.hostname,
             resolver: resolver, pool: pool, reader: reader, files: disk.files)
         host.peers = try makePeers(configuration, directory, resolver, host)
-        host.mail = mail
+        host.historyFollower = historyFollower
         host.eventSettings.withLock { $0 = EventSettings(configuration) }
         host.hourlyLimits = HourlyLimits(host, me: directory.replica)
         handle = RelayHandle(
@@ -114,7 +115,7 @@ package final class NodeRunner: Sendable {
             RelayHandle.Components(
                 pipeline: pipeline, server: server, deliveries: deliveries,
                 feedback: FeedbackRecorder(
-                    try feedbackSettings(configuration), directory: directory, mail: mail,
+                    try feedbackSettings(configuration), directory: directory, historyFollower: historyFollower,
                     quarantine: quarantine, log: log),
                 tracer: tracer,
                 traceFiles: history,
@@ -140,11 +141,11 @@ package final class NodeRunner: Sendable {
     }
 
     /// Runs the start-up steps on the loop, and waits for them. The node listens for peers before it claims any journal.
-    private func start(_ configuration: Configuration, _ acquainted: [Acquaintance], _ options: Options) throws {
+    private func start(_ configuration: Configuration, _ acquainted: [KnownPeer], _ options: Options) throws {
         let outcome = LateBound<StartError>()
         let started = Mailbox<Bool>()
         let handle = handle
-        let (disk, gossip) = (disk, configuration.gossip)
+        let (disk, gossip) = (disk, configuration.gossipedChecksums)
         loop.post { _ in
             let host = handle.host
             host.deliveries = handle.deliveries
@@ -158,21 +159,22 @@ package final class NodeRunner: Sendable {
                 return started.put(true)
             }
             do throws(DNSSettingsError) {
-                handle.deliveries.adopt(try handle.deliveries.prepareNames(configuration, handle.directory))
+                handle.deliveries.adopt(try handle.deliveries.prepareDNS(configuration, handle.directory))
             } catch {
                 outcome.value = StartError("dns: \(error)")
                 return started.put(true)
             }
             host.peers?.listenerFailed = { [weak host] in host?.terminateProcess($0) }
             host.restorePeers(acquainted)
-            if handle.feedback.isNeeded { host.begin(handle.feedback, handle.pipeline) }
+            if handle.feedback.isNeeded { host.startFeedback(handle.feedback, handle.pipeline) }
             host.hourlyLimits?.start()
             host.start()
             host.credentials?.start()
-            host.mail?.start(with: host, traces: handle.traceFiles)
+            host.historyFollower?.start(with: host, traces: handle.traceFiles)
             handle.deliveries.startTokenRenewal()
             host.dialGossipedPeers()
-            host.describe(gossip.merging(["address": host.peers?.advertised ?? "", "version": options.version]) { $1 })
+            host.publishGossip(
+                gossip.merging(["address": host.peers?.advertisedAddress ?? "", "version": options.version]) { $1 })
             do throws(ListenError) {
                 for listener in configuration.smtp.listeners {
                     guard let address = SocketAddress(listener.address.description) else { continue }
@@ -210,7 +212,7 @@ package final class NodeRunner: Sendable {
             host.peers?.stop()
         }.value
         log.log("stopped")
-        end()
+        finishShutdown()
     }
 
     /// Stops without draining, as if killed, except that queued disk jobs complete. Used by tests and after a failed start.
@@ -228,12 +230,12 @@ package final class NodeRunner: Sendable {
         }
         var batch: [Bool] = []
         _ = done.receive(into: &batch)
-        end()
+        finishShutdown()
     }
 
-    private func beginShutdown() -> Bool { isEnding.exchange(true, ordering: .relaxed) == false }
+    private func beginShutdown() -> Bool { isShuttingDown.exchange(true, ordering: .relaxed) == false }
 
-    private func end() {
+    private func finishShutdown() {
         if directory.writeFailure == nil { disk.stop() }
         loop.post { [pool] in pool.stop(from: $0) }
         loop.stop()
@@ -241,7 +243,7 @@ package final class NodeRunner: Sendable {
         handle.deliveries.exchangers?.stop()
         handle.pipeline.stop()
         handle.feedback.stop()
-        mail.stop()
+        historyFollower.stop()
         handle.host.eventHost?.stop()
         for store in handle.host.stores.withLock({ $0.values }) { store.stop() }
         log.stop()

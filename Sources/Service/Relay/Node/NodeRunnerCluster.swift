@@ -20,7 +20,7 @@ func makePeers(
         // With port 0, advertise the port that is actually bound.
         advertise: cluster.advertise.flatMap { $0.port == 0 ? nil : $0.description }, seeds: cluster.peers,
         lease: cluster.lease)
-    settings.protocols = directory.versions.spoken
+    settings.protocols = directory.versions.helloVersionRange
     let peers = Peers(
         loop: host.loop, settings: settings, secrets: secrets, resolver: resolver, seed: randomBits(),
         report: { [weak host] event, level, fields in host?.log(event, level, fields) },
@@ -52,7 +52,7 @@ extension Configuration {
 
 extension NodeHost {
     /// Announces these keys and values to all nodes by gossip.
-    func describe(_ description: [String: String]) {
+    func publishGossip(_ description: [String: String]) {
         for (key, value) in description.sorted(by: { $0.key < $1.key }) { feed(.describe(key, Array(value.utf8))) }
     }
 }

@@ -37,10 +37,10 @@ extension NodeHost {
             // A majority that confirms this empty write also has this node's earlier writes, including the crash records.
             var outcome = RecordOutcome.unanswered
             while outcome == .unanswered, !self.isStopped {
-                outcome = await self.record(within: .seconds(10)) { .records($0, [], by: "") }
+                outcome = await self.writeRecord(within: .seconds(10)) { .records($0, [], by: "") }
             }
             guard outcome == .done else { return }
-            self.reader.begin { [log = self.log] in
+            self.reader.enqueue { [log = self.log] in
                 do { try file.clear() } catch { log.log("recovery", .warning, [.init("reason", "\(error)")]) }
             }
         }

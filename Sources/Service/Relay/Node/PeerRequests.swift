@@ -15,7 +15,7 @@ final class PeerRequests {
     /// The maximum response size. The largest response is a backup page with a 1 GiB message (the maximum) in base64.
     static let maximumResponseSize = 1536 << 20
     /// The most bytes to queue for a slow peer, so that responses do not delay heartbeats and journal frames.
-    static let window = 1 << 20
+    static let maximumQueuedBytes = 1 << 20
     /// A response up to this size, such as a vote, overtakes journal data.
     static let maximumUrgentSize = 32 << 10
     /// The most requests handled concurrently. Further ones are dropped, and their senders retry.
@@ -31,29 +31,29 @@ final class PeerRequests {
         var ask: Ask
         var deadline: Instant
         var continuation: UnsafeContinuation<[UInt8]?, Never>
-        var parts: [UInt8] = []
+        var receivedBytes: [UInt8] = []
         var nextPart: UInt32 = 0
         var sendAgainAt: Instant
         /// When the peer was first found disconnected; nil while it is connected.
-        var lostAt: Instant?
+        var disconnectedAt: Instant?
     }
 
     private unowned let host: NodeHost
     private var requestHandler: RequestHandler?
     private var identifiers = ULIDGenerator(seed: randomBits())
-    private var waiting: [ULID: PendingRequest] = [:]
+    private var pendingRequests: [ULID: PendingRequest] = [:]
     private var timer: TimerToken?
     private var responseCache = ResponseCache()
     private var requestsInProgress = 0
 
     init(_ host: NodeHost) { self.host = host }
 
-    func answer(with requestHandler: @escaping RequestHandler) { self.requestHandler = requestHandler }
+    func handleRequests(with requestHandler: @escaping RequestHandler) { self.requestHandler = requestHandler }
 
     func stop() {
         if let timer { host.loop.cancel(timer) }
-        for question in waiting.values { question.continuation.resume(returning: nil) }
-        waiting = [:]
+        for question in pendingRequests.values { question.continuation.resume(returning: nil) }
+        pendingRequests = [:]
     }
 
     // MARK: Asking
@@ -64,8 +64,8 @@ final class PeerRequests {
         let id = identifiers.next(at: Clock.wall())
         return await withUnsafeContinuation { continuation in
             let now = Clock.instant()
-            waiting[id] = PendingRequest(
-                peer: peer, ask: Ask(id: id, timeout: timeout, what: what), deadline: now + timeout,
+            pendingRequests[id] = PendingRequest(
+                peer: peer, ask: Ask(id: id, timeout: timeout, payload: what), deadline: now + timeout,
                 continuation: continuation, sendAgainAt: now)
             checkRequest(at: id, now)
             armTimer()
@@ -73,62 +73,62 @@ final class PeerRequests {
     }
 
     func handleResponse(by peer: ReplicaID, _ answer: Answer) {
-        guard var question = waiting[answer.id], question.peer == peer else { return }
+        guard var question = pendingRequests[answer.id], question.peer == peer else { return }
         // Ignore duplicate parts, and parts that follow a lost one.
         guard answer.part == question.nextPart else { return }
-        // Remove the entry first, so that `parts` is uniquely referenced and appending does not copy it.
-        waiting[answer.id] = nil
-        question.parts += answer.what
+        // Remove the entry first, so that `receivedBytes` is uniquely referenced and appending does not copy it.
+        pendingRequests[answer.id] = nil
+        question.receivedBytes += answer.payload
         question.nextPart += 1
         question.sendAgainAt = Clock.instant() + PeerRequests.stallTimeout
-        waiting[answer.id] = question
-        if question.parts.count > PeerRequests.maximumResponseSize {
+        pendingRequests[answer.id] = question
+        if question.receivedBytes.count > PeerRequests.maximumResponseSize {
             finish(answer.id, nil)
         } else if !answer.hasMore {
-            finish(answer.id, question.parts)
+            finish(answer.id, question.receivedBytes)
         }
     }
 
     /// Schedules a resend of the requests to a peer after a disconnect, which may have lost them.
     func scheduleResend(_ peer: ReplicaID) {
-        for (id, question) in waiting where question.peer == peer {
-            waiting[id]?.sendAgainAt = Clock.instant()
+        for (id, question) in pendingRequests where question.peer == peer {
+            pendingRequests[id]?.sendAgainAt = Clock.instant()
             checkRequest(at: id, Clock.instant())
         }
     }
 
     private func finish(_ id: ULID, _ answer: [UInt8]?) {
-        waiting.removeValue(forKey: id)?.continuation.resume(returning: answer)
+        pendingRequests.removeValue(forKey: id)?.continuation.resume(returning: answer)
     }
 
     private func checkRequest(at id: ULID, _ now: Instant) {
-        guard var question = waiting[id], let peers = host.peers else { return }
+        guard var question = pendingRequests[id], let peers = host.peers else { return }
         guard now < question.deadline else { return finish(id, nil) }
         guard peers.isConnected(to: question.peer) else {
-            let lostAt = question.lostAt ?? now
-            question.lostAt = lostAt
+            let lostAt = question.disconnectedAt ?? now
+            question.disconnectedAt = lostAt
             question.sendAgainAt = now
-            waiting[id] = question
+            pendingRequests[id] = question
             if now - lostAt >= PeerRequests.reconnectTimeout { finish(id, nil) }
             return
         }
-        question.lostAt = nil
+        question.disconnectedAt = nil
         if now >= question.sendAgainAt {
             // The peer may still be working or sending, so wait a third of the remaining time before resending.
             question.sendAgainAt = now + max(PeerRequests.reconnectTimeout, (question.deadline - now) / 3)
-            question.parts = []
+            question.receivedBytes = []
             question.nextPart = 0
             peers.send(.ask(question.ask), to: question.peer)
         }
-        waiting[id] = question
+        pendingRequests[id] = question
     }
 
     private func armTimer() {
-        guard timer == nil, !waiting.isEmpty else { return }
+        guard timer == nil, !pendingRequests.isEmpty else { return }
         timer = host.loop.timer(at: Clock.instant() + PeerRequests.checkInterval) { [weak self] in
             guard let self else { return }
             timer = nil
-            for id in Array(waiting.keys) { checkRequest(at: id, Clock.instant()) }
+            for id in Array(pendingRequests.keys) { checkRequest(at: id, Clock.instant()) }
             armTimer()
         }
     }
@@ -139,7 +139,7 @@ final class PeerRequests {
         guard let requestHandler else { return }
         let now = Clock.instant()
         switch responseCache.lookUp(ask.id, at: now) {
-        case .working: return
+        case .inProgress: return
         case .answered(let answer): return send(answer, to: peer, ask.id, until: now + ask.timeout)
         case .unknown: break
         }
@@ -148,11 +148,11 @@ final class PeerRequests {
         responseCache.begin(ask.id, at: now)
         host.loop.spawnLocal {
             var known =
-                await self.host.requestClaims.answer(ask.what, from: peer)
-                ?? self.host.hourlyLimits?.answer(peer: ask.what)
-            if known == nil { known = RecordsBarrier.answer(ask.what, from: peer, self.host) }
-            if known == nil { known = await PeerLookups.answer(ask.what, from: self.host.store?.suppressions) }
-            let answer = if let known { known } else { await requestHandler(ask.what, peer) }
+                await self.host.requestClaims.answer(ask.payload, from: peer)
+                ?? self.host.hourlyLimits?.answer(peer: ask.payload)
+            if known == nil { known = RecordsBarrier.answer(ask.payload, from: peer, self.host) }
+            if known == nil { known = await PeerLookups.answer(ask.payload, from: self.host.store?.suppressions) }
+            let answer = if let known { known } else { await requestHandler(ask.payload, peer) }
             self.requestsInProgress -= 1
             self.responseCache.finish(ask.id, answer, at: Clock.instant())
             self.send(answer, to: peer, ask.id, until: now + ask.timeout)
@@ -173,14 +173,14 @@ final class PeerRequests {
         var sent = 0
         repeat {
             // Send a long response only as fast as the peer reads it.
-            while answer.count > PeerRequests.maximumUrgentSize, let queued = host.peers?.queued(to: peer),
-                queued > PeerRequests.window
+            while answer.count > PeerRequests.maximumUrgentSize, let queued = host.peers?.queuedBytes(to: peer),
+                queued > PeerRequests.maximumQueuedBytes
             {
                 guard Clock.instant() < deadline, !host.isStopped else { return }
                 do { try await host.loop.sleep(until: Clock.instant() + .milliseconds(5)) } catch { return }
             }
             let end = min(answer.count, sent + PeerRequests.partSize)
-            let message = Answer(id: id, part: part, hasMore: end < answer.count, what: Array(answer[sent..<end]))
+            let message = Answer(id: id, part: part, hasMore: end < answer.count, payload: Array(answer[sent..<end]))
             host.peers?.send(.answer(message), to: peer)
             part += 1
             sent = end
@@ -190,42 +190,43 @@ final class PeerRequests {
 
 /// Caches recent requests and their responses, so that a duplicate request is not executed again.
 struct ResponseCache {
-    enum LookupResult { case unknown, working, answered([UInt8]) }
+    enum LookupResult { case unknown, inProgress, answered([UInt8]) }
 
     private struct Entry {
         /// Nil while the request is in progress, or if the response was too large to cache.
         var answer: [UInt8]?
     }
 
-    static let limit = 1000
+    static let maximumEntries = 1000
     static let maximumAge = Duration.seconds(60)
-    static let bytes = 64 << 20
+    static let maximumBytes = 64 << 20
 
     private var entries: [ULID: Entry] = [:]
     private var order = Deque<(id: ULID, at: Instant)>()
     private var size = 0
 
-    /// If a response was too large to cache, its request stays `working`, so duplicates of the request get no response.
+    /// If a response was too large to cache, its request stays `inProgress`, so duplicates of the request get no response.
     mutating func lookUp(_ id: ULID, at now: Instant) -> LookupResult {
-        forget(now)
+        evictOldEntries(now)
         guard let entry = entries[id] else { return .unknown }
-        return entry.answer.map { .answered($0) } ?? .working
+        return entry.answer.map { .answered($0) } ?? .inProgress
     }
 
     mutating func begin(_ id: ULID, at now: Instant) {
         entries[id] = Entry()
         order.append((id, now))
-        forget(now)
+        evictOldEntries(now)
     }
 
     mutating func finish(_ id: ULID, _ answer: [UInt8], at now: Instant) {
-        guard entries[id] != nil, size + answer.count <= ResponseCache.bytes else { return }
+        guard entries[id] != nil, size + answer.count <= ResponseCache.maximumBytes else { return }
         entries[id]?.answer = answer
         size += answer.count
     }
 
-    private mutating func forget(_ now: Instant) {
-        while let oldest = order.first, order.count > ResponseCache.limit || now - oldest.at > ResponseCache.maximumAge
+    private mutating func evictOldEntries(_ now: Instant) {
+        while let oldest = order.first,
+            order.count > ResponseCache.maximumEntries || now - oldest.at > ResponseCache.maximumAge
         {
             _ = order.popFirst()
             size -= entries.removeValue(forKey: oldest.id)?.answer?.count ?? 0
@@ -236,7 +237,7 @@ struct ResponseCache {
 extension Peers {
     func isConnected(to peer: ReplicaID) -> Bool { peers[peer]?.isConnected == true }
 
-    func queued(to peer: ReplicaID) -> Int? { peers[peer]?.sending?.queued }
+    func queuedBytes(to peer: ReplicaID) -> Int? { peers[peer]?.sendingConnection?.queuedBytes }
 
     /// The listening address from the peer's last greeting.
     func address(of peer: ReplicaID) -> String? { peers[peer]?.address }

@@ -10,7 +10,7 @@ internal import Synchronization
 package final class ProcessHealth: Sendable {
     private static let interval = Duration.milliseconds(500)
     /// How long descriptor exhaustion stays reported once seen, because at the limit descriptors are constantly freed and reused.
-    private static let exhaustionMemory = Duration.seconds(5)
+    private static let exhaustionReportPeriod = Duration.seconds(5)
     private static let logTimeout = Duration.seconds(5)
 
     private let log: LogWriter
@@ -36,7 +36,7 @@ package final class ProcessHealth: Sendable {
     }
 
     private var lacksDescriptors: Bool {
-        lastExhausted.withLock { $0 }.map { Clock.instant() - $0 < ProcessHealth.exhaustionMemory } ?? false
+        lastExhausted.withLock { $0 }.map { Clock.instant() - $0 < ProcessHealth.exhaustionReportPeriod } ?? false
     }
 
     var problems: [Problem] {

@@ -28,7 +28,7 @@ package final class RelayHandle: @unchecked Sendable {
     let deliveries: Deliveries
     package let events: EventRing
     package let feedback: FeedbackRecorder
-    package let mail: HistoryFollower?
+    package let historyFollower: HistoryFollower?
     private let disk: DiskThread
     /// Runs traces one at a time on a separate thread, because tracing an unknown message scans the whole history.
     private let tracer: WorkThread
@@ -37,13 +37,13 @@ package final class RelayHandle: @unchecked Sendable {
     let traceFiles: TraceFiles
     let certificateWatch = Mutex(CertificateWatch())
     /// Why the last reload was refused; nil if it succeeded.
-    private let refusedReload = Mutex<String?>(nil)
+    private let reloadFailureReason = Mutex<String?>(nil)
     /// The current configuration, including reloads. `configuration` is the one from start-up.
     private let reloadedConfiguration: Mutex<Configuration>
     /// The configuration as last read from the file, including changes that need a restart.
-    private let lastRead: Mutex<Configuration>
+    private let lastReadConfiguration: Mutex<Configuration>
     /// The keys of the changed settings that need a restart.
-    private let pendingChanges = Mutex<[String]>([])
+    private let keysAwaitingRestart = Mutex<[String]>([])
 
     struct Components {
         var pipeline: Pipeline
@@ -63,7 +63,7 @@ package final class RelayHandle: @unchecked Sendable {
         health = ProcessHealth(log: host.log)
         events = host.events
         feedback = parts.feedback
-        mail = host.mail
+        historyFollower = host.historyFollower
         disk = host.disk
         pipeline = parts.pipeline
         keys = host.keys
@@ -73,7 +73,7 @@ package final class RelayHandle: @unchecked Sendable {
         traceFiles = parts.traceFiles
         configuration = parts.configuration
         reloadedConfiguration = Mutex(parts.configuration)
-        lastRead = Mutex(parts.configuration)
+        lastReadConfiguration = Mutex(parts.configuration)
         directory = parts.directory
         pipeline.activity.reportDeferrals { [weak self] in self?.recordDeferral($0) }
     }
@@ -128,15 +128,15 @@ package final class RelayHandle: @unchecked Sendable {
         status.problems += await onLoop { [self] in pipeline.problems + deliveries.problems }
         status.problems += health.problems
         feedback.monitor.describe(currentConfiguration, in: &status, at: Clock.instant())
-        if let reason = refusedReload.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
-        let pending = pendingChanges.withLock { $0 }
+        if let reason = reloadFailureReason.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
+        let pending = keysAwaitingRestart.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }
         return status
     }
 
     package func isReady() async -> Bool {
         guard directory.writeFailure == nil else { return false }
-        return await onLoop { [host, server] in host.admission() == nil && server.isAccepting }
+        return await onLoop { [host, server] in host.admissionRefusal() == nil && server.isAccepting }
     }
 
     package func isDraining() async -> Bool { await onLoop { [server] in server.isDraining } }
@@ -180,16 +180,19 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// The SMTP transcripts of a message's attempts that are still in memory.
     package func dialogues(of id: MessageID) async -> [Dialogue] {
-        let dialogues = await onLoop { [host] in host.deliveries?.dialogues.of(id) ?? [] }
-        return mail.map { mail in dialogues.map { $0.redacted(mail.erasures, at: id.ulid.time) } } ?? dialogues
+        let dialogues = await onLoop { [host] in host.deliveries?.dialogues.transcripts(id) ?? [] }
+        return historyFollower.map { mail in dialogues.map { $0.redacted(mail.erasures, at: id.ulid.time) } }
+            ?? dialogues
     }
 
     /// The bound addresses, with the actual port where port 0 was configured.
     package func smtpAddresses() async -> [SocketAddress] { await onLoop { [server] in server.boundAddresses } }
 
-    package func smtpConnections() async -> Int { await onLoop { [server] in server.connectionCount } }
+    package func smtpConnectionCount() async -> Int { await onLoop { [server] in server.connectionCount } }
 
-    package func refusals() async -> [SMTPServer.RefusalKey: UInt64] { await onLoop { [server] in server.refusals } }
+    package func refusals() async -> [SMTPServer.RefusalKey: UInt64] {
+        await onLoop { [server] in server.refusalCounts }
+    }
 
     package var syncTimes: Histogram { disk.syncTimes.withLock { $0 } }
 
@@ -214,9 +217,9 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     /// Tests name resolution for direct delivery; nil if no upstream delivers directly.
-    package func examineNames() async -> Result<String, UpstreamFailure>? {
+    package func testNameResolution() async -> Result<String, UpstreamFailure>? {
         await onLoopAsync { host in
-            switch await host.deliveries?.exchangers?.examine() {
+            switch await host.deliveries?.exchangers?.testResolver() {
             case nil: nil
             case .success(true): .success("DNS lookups work and are validated with DNSSEC")
             case .success(false): .success("DNS lookups work, but without DNSSEC validation, so DANE is not used")
@@ -262,32 +265,32 @@ package final class RelayHandle: @unchecked Sendable {
         let secrets = try clusterSecrets(new)
         let node = new.nodeConfiguration(in: directory)
         let reports = try feedbackSettings(new)
-        let description = new.gossip
+        let description = new.gossipedChecksums
         try await onLoop { [host, pipeline, server, directory, feedback] in
             Result {
-                let names = try host.deliveries?.prepareNames(new, directory)
+                let names = try host.deliveries?.prepareDNS(new, directory)
                 let places = try server.bindNewListeners(new.smtp)
                 if isCheck { return server.close(places) }
                 // From here on nothing fails.
                 feedback.reload(reports)
-                if feedback.isNeeded { host.begin(feedback, pipeline) }
+                if feedback.isNeeded { host.startFeedback(feedback, pipeline) }
                 host.deliveries?.adopt(names)
                 host.deliveries?.reload(new.upstreams, upstreams, hostname: new.smtp.hostname)
                 host.deliveries?.startTokenRenewal()
                 pipeline.reload(new)
-                server.reload(tls: tls, room: new.roomForClients, new: places)
+                server.reload(tls: tls, room: new.smtpClientCapacity, new: places)
                 if let secrets { host.peers?.replaceSecrets(secrets) }
                 host.peers?.reload(seeds: new.cluster.peers, lease: new.cluster.lease)
                 host.draining.timeout = new.delivery.drainTimeout
                 host.feed(.reconfigured(node))
                 host.credentials?.reload(new)
-                host.describe(description)
+                host.publishGossip(description)
             }
         }.get()
-        let pending = configuration.changesForNextStart(to: file) + new.upstreamAndRouteChanges(to: file)
-        if isCheck { return ReloadOutcome(changed: [], restart: pending) }
+        let pending = configuration.changesRequiringRestart(to: file) + new.upstreamAndRouteChanges(to: file)
+        if isCheck { return ReloadOutcome(changedKeys: [], keysNeedingRestart: pending) }
         log.reload(new.log)
-        mail?.reload(new.history)
+        historyFollower?.reload(new.history)
         host.eventSettings.withLock { $0 = EventSettings(new) }
         await others()
         return recordReload(new, file, pending: pending)
@@ -296,22 +299,22 @@ package final class RelayHandle: @unchecked Sendable {
     /// Keeps the current upstreams and routes if the new ones need a restart.
     private func withApplicableRoutes(_ file: Configuration) async -> Configuration {
         let node = file.nodeConfiguration(in: directory)
-        let isPossible = await onLoop { [host] in host.withNode { $0.canTake(node) } }
+        let isPossible = await onLoop { [host] in host.withNode { $0.canApplyWithoutRestart(node) } }
         return isPossible ? file : file.withUpstreamsAndRoutes(of: currentConfiguration)
     }
 
     private func recordReload(_ new: Configuration, _ file: Configuration, pending: [String]) -> ReloadOutcome {
-        refusedReload.withLock { $0 = nil }
+        reloadFailureReason.withLock { $0 = nil }
         reloadedConfiguration.withLock { $0 = new }
-        let before = lastRead.withLock { configuration in
+        let before = lastReadConfiguration.withLock { configuration in
             defer { configuration = file }
             return configuration
         }
-        pendingChanges.withLock { $0 = pending }
-        let outcome = ReloadOutcome(changed: before.changes(to: file), restart: pending)
+        keysAwaitingRestart.withLock { $0 = pending }
+        let outcome = ReloadOutcome(changedKeys: before.changes(to: file), keysNeedingRestart: pending)
         log(
             "reloaded", .info,
-            outcome.changed.isEmpty ? [] : [.init("changed", outcome.changed.joined(separator: ", "))])
+            outcome.changedKeys.isEmpty ? [] : [.init("changed", outcome.changedKeys.joined(separator: ", "))])
         if !pending.isEmpty {
             log(
                 "restart-needed", .warning,
@@ -322,16 +325,16 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// Records a failed reload. `status` reports it until a reload succeeds.
     package func recordFailedReload(_ reason: String) {
-        refusedReload.withLock { $0 = reason }
+        reloadFailureReason.withLock { $0 = reason }
         log("reload-refused", .error, [.init("reason", reason)])
     }
 }
 
 package struct ReloadOutcome: Hashable, Sendable {
     /// The keys changed since the previous reload.
-    package var changed: [String]
+    package var changedKeys: [String]
     /// The configuration keys that have changed since start-up and take effect only after a restart.
-    package var restart: [String]
+    package var keysNeedingRestart: [String]
 }
 
 package struct ReloadRefusal: Error, Hashable, Sendable, CustomStringConvertible {

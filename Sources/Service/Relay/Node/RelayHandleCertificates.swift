@@ -35,7 +35,9 @@ extension RelayHandle {
     func certificateProblems() async -> [Problem] {
         let now = Clock.wall()
         let expiring: [Problem] = await certificates().compactMap { shown in
-            guard let expiry = shown.certificate.expiry, expiry - now < shown.certificate.notice else { return nil }
+            guard let expiry = shown.certificate.expiry, expiry - now < shown.certificate.expiryWarningPeriod else {
+                return nil
+            }
             let left = expiry - now
             let file = shown.file
             return Problem(

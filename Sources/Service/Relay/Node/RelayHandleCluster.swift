@@ -9,7 +9,7 @@ internal import Synchronization
 
 extension RelayHandle {
     /// How long a cluster-wide write waits for a majority.
-    static let timeout = Duration.seconds(20)
+    static let majorityWriteTimeout = Duration.seconds(20)
 
     // MARK: Other nodes
 
@@ -24,7 +24,7 @@ extension RelayHandle {
 
     /// Sets the handler for peers' requests. Duplicates of a request reach it only once.
     package func answerPeers(with answerer: @escaping @Sendable ([UInt8], ReplicaID) async -> [UInt8]) async {
-        await onLoop { [host] in host.peerRequests.answer(with: answerer) }
+        await onLoop { [host] in host.peerRequests.handleRequests(with: answerer) }
     }
 
     /// The peer connections, and the recently refused peers. Both are empty on a single node.
@@ -33,7 +33,7 @@ extension RelayHandle {
     }
 
     /// The address that peers connect to; nil on a single node.
-    package func advertised() async -> String? { await onLoop { [host] in host.peers?.advertised } }
+    package func advertisedAddress() async -> String? { await onLoop { [host] in host.peers?.advertisedAddress } }
 
     // MARK: Compaction
 
@@ -51,7 +51,7 @@ extension RelayHandle {
     // MARK: Cluster-wide writes
 
     /// Writes a cluster record, or removes it if `value` is nil.
-    package func record(key: String, value: [UInt8]?, expiry: WallTime? = nil) async -> RecordOutcome {
+    package func writeRecord(key: String, value: [UInt8]?, expiry: WallTime? = nil) async -> RecordOutcome {
         await commit { .record($0, key: key, value: value, expiry: expiry) }
     }
 
@@ -97,7 +97,7 @@ extension RelayHandle {
     }
 
     /// Declares disks permanently lost, so that their journals continue without them.
-    package func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome {
+    package func declareDisksLost(_ disks: [ReplicaID]) async -> RecordOutcome {
         await commit { .giveUp($0, disks) }
     }
 
@@ -107,7 +107,7 @@ extension RelayHandle {
     }
 
     private func commit(_ event: @escaping @Sendable (Ticket) -> NodeEvent) async -> RecordOutcome {
-        await onLoopAsync { await $0.record(within: RelayHandle.timeout, event) }
+        await onLoopAsync { await $0.writeRecord(within: RelayHandle.majorityWriteTimeout, event) }
     }
 
     // MARK: This node

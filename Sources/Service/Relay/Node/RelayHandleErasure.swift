@@ -13,7 +13,7 @@ extension RelayHandle {
             try await run(on: host.disk.helpers.background) { try history.redact(journal, names) }
         }
         var imported: Set<String> = []
-        try await mail?.importFeedbackFiles(deleting: true, &imported)
+        try await historyFollower?.importFeedbackFiles(deleting: true, &imported)
     }
 
     /// The ids of the local journal files that were opened at or before `time`, and so may hold mail from that period.
@@ -38,7 +38,7 @@ extension RelayHandle {
             let page = await read { node, _ in node.keptEnvelopes(from: start) }
             let erased = page.found.filter { envelope in
                 envelope.addresses.contains {
-                    Erasures.isMarked(erasures.redacted(address: $0.bytes, at: envelope.message.ulid.time))
+                    Erasures.hasErasureMarker(erasures.redacted(address: $0.bytes, at: envelope.message.ulid.time))
                 }
             }
             await onLoop { [host] in host.feed(erased.map { .eraseKept($0.message) }) }

@@ -5,9 +5,9 @@ internal import Routing
 
 extension RelayHandle {
     /// Publishes the configuration's checksums again, because a password file has changed without a reload.
-    package func describeSecrets() async {
-        let description = currentConfiguration.gossip
-        await onLoop { [host] in host.describe(description) }
+    package func republishConfigurationChecksums() async {
+        let description = currentConfiguration.gossipedChecksums
+        await onLoop { [host] in host.publishGossip(description) }
     }
 
     /// Checks the upstreams' token and password files, so that `status` reports a broken file before a login fails.

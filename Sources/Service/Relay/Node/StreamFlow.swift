@@ -4,12 +4,12 @@ internal import Node
 /// Flow control for a large incoming message: pauses its session while too many bytes are not yet on disk.
 final class StreamFlow {
     /// The most bytes that a session may have waiting for the disk.
-    static let limit: UInt64 = 1 << 20
+    static let maximumPendingBytes: UInt64 = 1 << 20
 
     let id: StreamID
     private(set) var isLost = false
     private unowned let host: NodeHost
-    private var pending: UInt64 = 0
+    private var pendingBytes: UInt64 = 0
     private var waiter: UnsafeContinuation<Void, Never>?
 
     init(id: StreamID, host: NodeHost) {
@@ -20,17 +20,17 @@ final class StreamFlow {
     /// Appends a piece, and waits until there is room for the next one. Returns false if the stream was lost.
     func send(_ piece: [UInt8]) async -> Bool {
         guard !isLost else { return false }
-        pending += UInt64(piece.count)
+        pendingBytes += UInt64(piece.count)
         host.feed(.streamed(id, piece))
         // Wait until a quarter of the limit is free, which is the largest size of the next piece.
-        while pending > StreamFlow.limit / 4 * 3, !isLost {
+        while pendingBytes > StreamFlow.maximumPendingBytes / 4 * 3, !isLost {
             await withUnsafeContinuation { waiter = $0 }
         }
         return !isLost
     }
 
     func markDurable(_ bytes: UInt64) {
-        pending -= min(pending, bytes)
+        pendingBytes -= min(pendingBytes, bytes)
         wake()
     }
 

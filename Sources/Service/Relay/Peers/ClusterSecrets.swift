@@ -17,5 +17,5 @@ package struct ClusterSecrets: Sendable {
     }
 
     /// Short fingerprints of the secrets, in the order of the files. They are safe to show in `status` and logs.
-    package var names: [String] { tls.names }
+    package var fingerprints: [String] { tls.keyNames }
 }

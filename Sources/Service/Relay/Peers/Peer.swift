@@ -14,12 +14,12 @@ final class Peer {
     /// The incarnation in the peer's last `Hello`; 0 before the first.
     var incarnation: UInt64 = 0
     /// The newest connection in each direction.
-    var dialed: PeerConnection?
-    var accepted: PeerConnection?
+    var outgoingConnection: PeerConnection?
+    var incomingConnection: PeerConnection?
     /// When data last arrived from the peer, on either connection.
-    var heardAt = Instant(nanoseconds: 0)
+    var lastReceivedAt = Instant(nanoseconds: 0)
     /// When the peer last connected or disconnected.
-    var since: WallTime
+    var stateChangedAt: WallTime
     var protocols: ClosedRange<UInt32>?
     var formats: ClosedRange<UInt32>?
     /// The `Now.origin` of the wall clock in the peer's last `Hello`.
@@ -27,21 +27,21 @@ final class Peer {
     /// Links that wait for the dialed connection to end.
     private var waiters: [Waiter] = []
 
-    init(_ id: ReplicaID, address: String, since: WallTime) {
+    init(_ id: ReplicaID, address: String, stateChangedAt: WallTime) {
         self.id = id
         self.address = address
         endpoint = SocketAddress(address)
-        self.since = since
+        self.stateChangedAt = stateChangedAt
     }
 
-    var isConnected: Bool { dialed != nil || accepted != nil }
+    var isConnected: Bool { outgoingConnection != nil || incomingConnection != nil }
 
     /// The connection to send on: the outgoing one if it exists, otherwise the incoming one.
-    var sending: PeerConnection? { dialed ?? accepted }
+    var sendingConnection: PeerConnection? { outgoingConnection ?? incomingConnection }
 
     /// Waits until the dialed connection has ended, or at most until `instant`.
     func waitForDialedConnectionToEnd(or instant: Instant, on loop: Loop) async {
-        guard dialed != nil else { return }
+        guard outgoingConnection != nil else { return }
         let waiter = Waiter()
         let timer = loop.timer(at: instant) { waiter.resume() }
         await withUnsafeContinuation { continuation in
@@ -76,7 +76,7 @@ package struct PeerStatus: Hashable, Sendable {
     /// The incoming connection is established.
     package var hasIncomingConnection: Bool
     /// When the peer last connected or disconnected; nil if no node has answered at this address.
-    package var since: WallTime?
+    package var stateChangedAt: WallTime?
     package var incarnation: UInt64?
     package var protocols: ClosedRange<UInt32>?
     package var formats: ClosedRange<UInt32>?
@@ -85,7 +85,7 @@ package struct PeerStatus: Hashable, Sendable {
     /// Why this node cannot connect to the peer.
     package var problem: String?
     /// Bytes queued for sending to the peer.
-    package var queued: Int
+    package var queuedBytes: Int
     /// The share of packets to the peer that were retransmitted in the last 30 s.
     package var packetLoss = 0.0
 
@@ -95,12 +95,12 @@ package struct PeerStatus: Hashable, Sendable {
 /// A peer connection that either side refused, which `status` reports as a problem.
 package struct PeerRefusal: Hashable, Sendable {
     /// The peer's node name or address.
-    package var about: String
+    package var peerName: String
     package var reason: String
     /// Empty if `reason` already includes the remedy.
     package var remedy: String
     package var cause: Hello.RefusalCause
-    package var last: WallTime
+    package var lastOccurredAt: WallTime
 }
 
 enum SystemErrors {

@@ -16,15 +16,15 @@ final class PeerConnection {
     let origin: Origin
     let connection: Connection
     /// The fingerprint of the cluster secret that authenticated this connection.
-    let secret: String
-    let since = Clock.instant()
+    let secretFingerprint: String
+    let connectedAt = Clock.instant()
     private(set) var loss = PacketLoss()
     private let peers: Peers
     private var reader: WireReader
 
-    private var urgent = Deque<[UInt8]>()
-    private var bulk = Deque<[UInt8]>()
-    private var queuedHere = 0
+    private var urgentQueue = Deque<[UInt8]>()
+    private var bulkQueue = Deque<[UInt8]>()
+    private var bytesInQueues = 0
     private var isPumping = false
     /// Why this node closed the connection. It overrides whatever the reading task observes.
     private var closeReason: ProcessWatch.End?
@@ -33,7 +33,7 @@ final class PeerConnection {
         _ greeted: GreetedConnection, with peer: Peer, origin: Origin, _ peers: Peers
     ) {
         connection = greeted.connection
-        secret = greeted.secret
+        secretFingerprint = greeted.secretFingerprint
         incarnation = greeted.hello.incarnation
         reader = greeted.reader
         self.peer = peer
@@ -42,7 +42,7 @@ final class PeerConnection {
     }
 
     /// The number of bytes that have not been passed to the kernel yet.
-    var queued: Int { queuedHere + connection.queuedOutput }
+    var queuedBytes: Int { bytesInQueues + connection.queuedByteCount }
     var isOpen: Bool { connection.isOpen && closeReason == nil }
 
     func sampleLoss() { loss.sample(connection) }
@@ -63,19 +63,19 @@ final class PeerConnection {
                 "peer-message-too-long", about: peer.id.node, once: "too long", "a message was not sent: \(error)")
         }
         // Messages beyond the window are queued here, where urgent ones can overtake bulk.
-        if !isPumping, connection.queuedOutput <= Peers.Limits.window {
+        if !isPumping, connection.queuedByteCount <= Peers.Limits.sendWindowBytes {
             connection.write(bytes)
             return
         }
-        guard queued + bytes.count <= peers.limits.queued else {
+        guard queuedBytes + bytes.count <= peers.limits.maximumQueuedBytes else {
             peers.warn(
                 "peer-slow", about: peer.id.node,
-                "the peer reads too slowly: disconnected with \(ByteCount(bytes: UInt64(peers.limits.queued))) unsent"
+                "the peer reads too slowly: disconnected with \(ByteCount(bytes: UInt64(peers.limits.maximumQueuedBytes))) unsent"
             )
             return end(.closedByUs)
         }
-        queuedHere += bytes.count
-        if message.isBulk { bulk.append(bytes) } else { urgent.append(bytes) }
+        bytesInQueues += bytes.count
+        if message.isBulk { bulkQueue.append(bytes) } else { urgentQueue.append(bytes) }
         guard !isPumping else { return }
         isPumping = true
         connection.loop.spawnLocal { await self.pump() }
@@ -84,31 +84,33 @@ final class PeerConnection {
     /// Moves queued messages to the connection as it drains, urgent ones first, until both queues are empty.
     private func pump() async {
         defer { isPumping = false }
-        while isOpen, !(urgent.isEmpty && bulk.isEmpty) {
-            let before = connection.queuedOutput
+        while isOpen, !(urgentQueue.isEmpty && bulkQueue.isEmpty) {
+            let before = connection.queuedByteCount
             do throws(ConnectionError) {
                 try await connection.flush(until: .lowWater, deadline: Clock.instant() + peers.limits.disconnectAfter)
-            } catch .timedOut where connection.queuedOutput < before {
+            } catch .timedOut where connection.queuedByteCount < before {
                 continue  // slow, but making progress
             } catch .timedOut {
                 return end(.timedOut)
             } catch {
                 return  // the reading task reports the error
             }
-            fill()
+            fillSendWindow()
         }
     }
 
-    private func fill() {
-        while isOpen, connection.queuedOutput <= Peers.Limits.window, let next = urgent.popFirst() ?? bulk.popFirst() {
-            queuedHere -= next.count
+    private func fillSendWindow() {
+        while isOpen, connection.queuedByteCount <= Peers.Limits.sendWindowBytes,
+            let next = urgentQueue.popFirst() ?? bulkQueue.popFirst()
+        {
+            bytesInQueues -= next.count
             connection.write(next)
         }
     }
 
     /// Waits until all output has been passed to the kernel, or until the deadline.
     func drain(deadline: Instant) async {
-        while isOpen, queued > 0, Clock.instant() < deadline {
+        while isOpen, queuedBytes > 0, Clock.instant() < deadline {
             let pause = min(deadline, Clock.instant() + .milliseconds(5))
             do { try await connection.loop.sleep(until: pause) } catch { return }
         }
@@ -131,9 +133,9 @@ final class PeerConnection {
     func run() async {
         let end = await receive()
         connection.close()
-        urgent = Deque()
-        bulk = Deque()
-        queuedHere = 0
+        urgentQueue = Deque()
+        bulkQueue = Deque()
+        bytesInQueues = 0
         peers.handleDisconnect(self, closeReason ?? end)
     }
 
@@ -144,7 +146,7 @@ final class PeerConnection {
                     switch item {
                     case .message(let message):
                         peers.feed(.received(message, from: peer.id, incarnation: incarnation))
-                    case .hello(let hello) where hello.refusal.isEmpty: peers.refresh(peer, hello)
+                    case .hello(let hello) where hello.refusal.isEmpty: peers.handleRepeatedHello(peer, hello)
                     case .hello(let hello):
                         peers.warnRefused(by: peer.id.node, hello.refusal)
                         return .closedByUs
@@ -162,32 +164,32 @@ final class PeerConnection {
     /// Waits for input. Returns how the connection ended, or nil if it is still alive.
     private func readMore() async -> ProcessWatch.End? {
         do throws(ConnectionError) {
-            guard try await connection.readMore(deadline: peer.heardAt + peers.limits.disconnectAfter) else {
-                return ended(orElse: .endOfFile)
+            guard try await connection.readMore(deadline: peer.lastReceivedAt + peers.limits.disconnectAfter) else {
+                return disconnectReason(orElse: .endOfFile)
             }
         } catch .timedOut {
             // The peer may have sent data on the other connection meanwhile.
-            guard peer.heardAt + peers.limits.disconnectAfter <= Clock.instant() else { return nil }
+            guard peer.lastReceivedAt + peers.limits.disconnectAfter <= Clock.instant() else { return nil }
             return .timedOut
         } catch {
-            return ended(by: error)
+            return disconnectReason(by: error)
         }
-        peer.heardAt = Clock.instant()
+        peer.lastReceivedAt = Clock.instant()
         connection.input.withUnreadBytes { reader.push($0) }
         connection.input.consumeAll()
         return nil
     }
 
-    private func ended(by error: ConnectionError) -> ProcessWatch.End {
+    private func disconnectReason(by error: ConnectionError) -> ProcessWatch.End {
         switch error {
         case .reset(let number): ProcessWatch.End(errorNumber: number)
         // A TLS error or a local close does not prove that the peer's process closed the connection.
-        default: ended(orElse: .closedByUs)
+        default: disconnectReason(orElse: .closedByUs)
         }
     }
 
     /// Returns the earlier write error, if any, instead of `end`: after a write times out, the socket looks closed by the peer.
-    private func ended(orElse end: ProcessWatch.End) -> ProcessWatch.End {
+    private func disconnectReason(orElse end: ProcessWatch.End) -> ProcessWatch.End {
         if case .reset(let number)? = connection.writeFailure { return ProcessWatch.End(errorNumber: number) }
         return end
     }
@@ -203,7 +205,7 @@ extension Message {
     var isBulk: Bool {
         switch self {
         case .append, .fetched: true
-        case .answer(let answer): answer.part > 0 || answer.what.count > PeerRequests.maximumUrgentSize
+        case .answer(let answer): answer.part > 0 || answer.payload.count > PeerRequests.maximumUrgentSize
         default: false
         }
     }

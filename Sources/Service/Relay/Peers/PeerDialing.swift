@@ -11,7 +11,7 @@ extension Peers {
         /// Nothing listens at the address. Only this result can prove that a process is dead.
         case refused
         /// A timeout, or a routing or DNS error.
-        case hung(String)
+        case unreachable(String)
         /// The connection was accepted, but closed before the `Hello`.
         case endedEarly(String)
         /// One side refused the other. The values are the reason and, if known, the peer.
@@ -19,7 +19,7 @@ extension Peers {
     }
 
     /// Connects to an address. `peer` is the node expected there, if known.
-    func dial(_ address: HostPort, for peer: ReplicaID?, limits: Limits.Dial) async -> DialResult {
+    func dial(_ address: HostPort, for peer: ReplicaID?, limits: Limits.DialTimeouts) async -> DialResult {
         do throws(ResolveError) {
             // One host name may resolve to several nodes.
             return await dial(address, at: shuffled(try await resolve(address)), for: peer, limits: limits)
@@ -27,34 +27,36 @@ extension Peers {
             // The name service may be down while the peer is still where it was.
             guard let last = peer.flatMap({ peers[$0]?.endpoint }),
                 case .greeted(let met) = await dial(address, at: [last], for: peer, limits: limits)
-            else { return .hung(error.description) }
+            else { return .unreachable(error.description) }
             return .greeted(met)
         }
     }
 
-    private func dial(_ address: HostPort, at targets: [SocketAddress], for peer: ReplicaID?, limits: Limits.Dial) async
+    private func dial(
+        _ address: HostPort, at targets: [SocketAddress], for peer: ReplicaID?, limits: Limits.DialTimeouts
+    ) async
         -> DialResult
     {
         let connection: Connection
-        switch await connect(to: targets, within: limits.connect) {
+        switch await connect(to: targets, within: limits.connectTimeout) {
         case .failure(let failure): return failure.result
         case .success(let made): connection = made
         }
         guard !isStopped else {
             connection.abort()
-            return .hung("stopped")
+            return .unreachable("stopped")
         }
-        let deadline = Clock.instant() + limits.greeting
+        let deadline = Clock.instant() + limits.greetingTimeout
         setSocketOptions(connection)
         do throws(GreetingFailure) {
             let greeted = try await greetAsDialer(connection, peer, address, deadline)
-            guard !isStopped else { throw GreetingFailure(dialed: .hung("stopped")) }
+            guard !isStopped else { throw GreetingFailure(dialResult: .unreachable("stopped")) }
             let adopted = adopt(greeted, .dialed)
             loop.spawnLocal { await adopted.run() }
             return .greeted(greeted.hello.from)
         } catch {
             connection.close()
-            return error.dialed
+            return error.dialResult
         }
     }
 
@@ -76,7 +78,7 @@ extension Peers {
             } catch .reset {
                 failure = .endedEarly("connection reset")
             } catch {
-                failure = .hung(error.description)
+                failure = .unreachable(error.description)
             }
         }
         return .failure(ConnectFailure(result: failure))
@@ -94,7 +96,7 @@ extension Peers {
     }
 
     func setSocketOptions(_ connection: Connection) {
-        connection.limitUnsent(to: Limits.unsent)
-        connection.giveUp(after: limits.disconnectAfter)
+        connection.limitUnsent(to: Limits.maximumKernelUnsentBytes)
+        connection.failIfUnacknowledged(after: limits.disconnectAfter)
     }
 }

@@ -10,7 +10,7 @@ internal import Primitives
 ///     validates it                        ◀─── Hello (with the reason for a refusal, if any)
 ///     Hello, only to refuse               ───▶
 struct GreetingFailure: Error {
-    let dialed: Peers.DialResult
+    let dialResult: Peers.DialResult
 }
 
 /// A connection on which both nodes have accepted each other's `Hello`.
@@ -19,7 +19,7 @@ struct GreetedConnection {
     /// The peer's `Hello`.
     let hello: Hello
     /// The fingerprint of the cluster secret that authenticated the connection.
-    let secret: String
+    let secretFingerprint: String
     /// Holds any bytes that arrived after the `Hello`.
     let reader: WireReader
 }
@@ -35,7 +35,7 @@ extension Peers {
         do throws(PresharedTLSError) {
             secret = try await connection.startTLS(preshared: secrets.tls, as: .client, deadline: deadline)
         } catch {
-            throw GreetingFailure(dialed: explain(error, at: about))
+            throw GreetingFailure(dialResult: reportTLSFailure(error, at: about))
         }
         var reader = WireReader()
         let spoken = acquaintances.protocols
@@ -45,10 +45,10 @@ extension Peers {
             theirs = try await receiveHello(&reader, on: connection, deadline)
         } catch {
             if case .malformed(let reason) = error { warn("peer-refused", about: about, reason) }
-            throw GreetingFailure(dialed: error.dialed)
+            throw GreetingFailure(dialResult: error.dialResult)
         }
         guard theirs.from != settings.me || theirs.incarnation != settings.incarnation else {
-            throw GreetingFailure(dialed: .ourselves)
+            throw GreetingFailure(dialResult: .ourselves)
         }
         learnVersion(theirs)
         // An old release does not know why it cannot connect, so this node's reason takes precedence.
@@ -59,9 +59,9 @@ extension Peers {
             }
             // Report the peer's id only if its node name is the expected one, so that the next `Hello` addresses its current disk.
             throw GreetingFailure(
-                dialed: .rejected(theirs.refusal, peer?.node == theirs.from.node ? theirs.from : nil))
+                dialResult: .rejected(theirs.refusal, peer?.node == theirs.from.node ? theirs.from : nil))
         }
-        do throws(Acquaintances.Refusal) {
+        do throws(HelloValidator.Refusal) {
             try validate(theirs)
         } catch {
             let reason = describe(for: error, theirs)
@@ -71,25 +71,25 @@ extension Peers {
                     cause: cause(of: error, theirs))
             }
             await sendRefusal(connection, hello(to: theirs.from, refusal: reason, cause(of: error, theirs)))
-            throw GreetingFailure(dialed: .rejected(reason, nil))
+            throw GreetingFailure(dialResult: .rejected(reason, nil))
         }
-        return GreetedConnection(connection: connection, hello: theirs, secret: secret, reader: reader)
+        return GreetedConnection(connection: connection, hello: theirs, secretFingerprint: secret, reader: reader)
     }
 
-    private func explain(_ error: PresharedTLSError, at about: String) -> DialResult {
+    private func reportTLSFailure(_ error: PresharedTLSError, at about: String) -> DialResult {
         switch error {
         case .noSharedKey:
             let reason = "the cluster secrets do not match: compare cluster.secretFiles"
             warnRefused(by: about, reason, remedy: Peers.sameSecretRemedy)
             return .rejected(reason, nil)
         case .otherContext:
-            warnRefused(by: about, otherName, remedy: Peers.sameNameRemedy)
-            return .rejected(otherName, nil)
+            warnRefused(by: about, clusterNameMismatchReason, remedy: Peers.sameNameRemedy)
+            return .rejected(clusterNameMismatchReason, nil)
         case .otherProtocol(let text):
             let reason = "no Baton node responds at this address (\(text))"
             warn("peer-refused", about: about, reason, remedy: "correct cluster.peers")
             return .rejected(reason, nil)
-        case .connection(let error): return HelloError(error).dialed
+        case .connection(let error): return HelloError(error).dialResult
         }
     }
 
@@ -100,9 +100,9 @@ extension Peers {
         guard !isStopped else { return }
         admit(connection)
         setSocketOptions(connection)
-        let deadline = Clock.instant() + limits.greeting
+        let deadline = Clock.instant() + limits.greetingTimeout
         let greeted = await greetAsAcceptor(connection, deadline)
-        removeUngreeted(connection)
+        removeHandshaking(connection)
         // Another cluster version may have become active since the `Hello` was validated.
         guard let greeted, connection.isOpen, !isStopped,
             !isOtherVersion(greeted.hello, than: acquaintances.protocols)
@@ -123,7 +123,9 @@ extension Peers {
                     "peer-refused", about: nameOfNode(at: connection), "the peer does not have the cluster secret",
                     remedy: Peers.sameSecretRemedy)
             case .otherContext:
-                warn("peer-refused", about: nameOfNode(at: connection), otherName, remedy: Peers.sameNameRemedy)
+                warn(
+                    "peer-refused", about: nameOfNode(at: connection), clusterNameMismatchReason,
+                    remedy: Peers.sameNameRemedy)
             case .otherProtocol(let text):
                 warn("peer-refused", about: about, "the peer does not use the Baton protocol (\(text))")
             case .connection(.timedOut): warn("peer-refused", about: about, "the peer did not finish the handshake")
@@ -138,7 +140,8 @@ extension Peers {
             let (refusal, remedy, cause) = refusal(of: theirs, on: connection)
             try await sendHello(hello(to: theirs.from, refusal: refusal ?? "", cause), on: connection, deadline)
             guard let refusal else {
-                return GreetedConnection(connection: connection, hello: theirs, secret: secret, reader: reader)
+                return GreetedConnection(
+                    connection: connection, hello: theirs, secretFingerprint: secret, reader: reader)
             }
             if refusal.isEmpty { return nil }
             if isMeantForAnother(theirs) { connection.write(Wire.notHere) }
@@ -154,8 +157,8 @@ extension Peers {
             case .timedOut: warn("peer-refused", about: about, "the peer sent no greeting")
             case .ended: break
             case .joining:
-                connection.write(await answerJoin?(about) ?? [])
-                await connection.finish(deadline: Clock.instant() + Joining.timeout)
+                connection.write(await joinResponder?(about) ?? [])
+                await connection.finish(deadline: Clock.instant() + JoinProtocol.timeout)
             }
         }
         return nil
@@ -166,7 +169,7 @@ extension Peers {
         words: String?, remedy: String, cause: Hello.RefusalCause
     ) {
         if hello.from == settings.me, hello.incarnation == settings.incarnation { return ("", "", .other) }
-        do throws(Acquaintances.Refusal) {
+        do throws(HelloValidator.Refusal) {
             try validate(hello, acceptedOn: connection)
             return (nil, "", .other)
         } catch {
@@ -217,14 +220,17 @@ extension Peers {
         feed(.versionActive(hello.protocols.lowerBound))
     }
 
-    private var otherName: String { "the peer's cluster is not named '\(settings.cluster)': compare cluster.name" }
+    private var clusterNameMismatchReason: String {
+        "the peer's cluster is not named '\(settings.cluster)': compare cluster.name"
+    }
 
     func hello(
         to peer: ReplicaID?, refusal: String = "", _ cause: Hello.RefusalCause = .other
     ) -> Hello {
         Hello(
             cluster: settings.cluster, from: settings.me, toNode: peer?.node ?? "", toDisk: peer?.disk,
-            incarnation: settings.incarnation, previousIncarnation: settings.previousIncarnation, address: advertised,
+            incarnation: settings.incarnation, previousIncarnation: settings.previousIncarnation,
+            address: advertisedAddress,
             protocols: acquaintances.protocols, formats: settings.formats, wall: Clock.systemNow().wall,
             refusal: refusal, refusalCause: cause)
     }
@@ -258,7 +264,7 @@ extension Peers {
             } catch {
                 throw HelloError(error)
             }
-            if connection.input.withUnreadBytes({ $0.elementsEqual(Joining.request) }) { throw .joining }
+            if connection.input.withUnreadBytes({ $0.elementsEqual(JoinProtocol.request) }) { throw .joining }
             connection.input.withUnreadBytes { reader.push($0) }
             connection.input.consumeAll()
         }
@@ -283,10 +289,10 @@ enum HelloError: Error {
         if case .timedOut = error { self = .timedOut } else { self = .ended }
     }
 
-    var dialed: Peers.DialResult {
+    var dialResult: Peers.DialResult {
         switch self {
         case .malformed(let reason): .rejected(reason, nil)
-        case .timedOut: .hung("the peer accepted the connection but sent nothing (paused or overloaded?)")
+        case .timedOut: .unreachable("the peer accepted the connection but sent nothing (paused or overloaded?)")
         case .ended, .joining: .endedEarly("the peer accepted the connection and closed it")
         }
     }

@@ -2,7 +2,7 @@ package import EventLoop
 internal import Primitives
 
 /// The exchange in which `baton setup` on a new host gets a node's settings (`protocol.md`, 'Addressed').
-package enum Joining {
+package enum JoinProtocol {
     /// Sent instead of a `Hello`, in one TLS record. Older nodes parse it as an oversized message length, and refuse it.
     static let request = Array("JOIN VERSION 1\n".utf8)
     static let timeout = Duration.seconds(30)
@@ -51,7 +51,7 @@ package enum Joining {
 }
 
 extension RelayHandle {
-    package func answerJoiningHosts(with responder: @escaping Joining.Responder) async {
-        await onLoop { [host] in host.peers?.answerJoin = responder }
+    package func answerJoiningHosts(with responder: @escaping JoinProtocol.Responder) async {
+        await onLoop { [host] in host.peers?.joinResponder = responder }
     }
 }

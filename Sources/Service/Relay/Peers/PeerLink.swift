@@ -35,37 +35,38 @@ final class PeerLink {
     func stop() { task?.cancel() }
 
     private func run() async {
-        var pause = peers.limits.firstPause
+        var pause = peers.limits.initialRedialDelay
         while !Task.isCancelled, !peers.isStopped {
             // Redial a peer that has gone quiet even while connected: after a partition heals, TCP's retransmission backoff can
             // stall the old connection for as long as the partition lasted.
-            if let lastPeer, let peer = peers.peers[lastPeer], peer.dialed != nil, !peers.isQuiet(peer) {
-                await peer.waitForDialedConnectionToEnd(or: peer.heardAt + peers.limits.redialAfter, on: peers.loop)
-                if peer.dialed == nil { guard await sleepWithJitter(for: pause) else { return } }
+            if let lastPeer, let peer = peers.peers[lastPeer], peer.outgoingConnection != nil, !peers.isQuiet(peer) {
+                await peer.waitForDialedConnectionToEnd(
+                    or: peer.lastReceivedAt + peers.limits.redialAfter, on: peers.loop)
+                if peer.outgoingConnection == nil { guard await sleepWithJitter(for: pause) else { return } }
                 continue  // the peer may have sent data meanwhile, or been reached by a probe or another link
             }
-            switch await peers.dial(address, for: lastPeer, limits: peers.limits.dial) {
+            switch await peers.dial(address, for: lastPeer, limits: peers.limits.dialTimeouts) {
             case .greeted(let peer):
                 lastPeer = peer
                 isOurselves = false
                 failure = nil
-                pause = peers.limits.firstPause
+                pause = peers.limits.initialRedialDelay
                 continue
             case .ourselves:
                 isOurselves = true
                 // A host name may resolve to another node next time.
                 if address.isNumeric { return }
                 failure = nil
-                pause = peers.limits.longestPause
+                pause = peers.limits.maximumRedialDelay
             case .rejected(let reason, let who):
                 failure = reason
                 // A seed's address may lead to another node by now.
                 if who != nil || isSeed { lastPeer = who }
             case .refused: failure = "\(address): connection refused (is its node running?)"
-            case .hung(let reason), .endedEarly(let reason): failure = "\(address): \(reason)"
+            case .unreachable(let reason), .endedEarly(let reason): failure = "\(address): \(reason)"
             }
             guard await sleepWithJitter(for: pause) else { return }
-            pause = min(pause * 2, peers.limits.longestPause)
+            pause = min(pause * 2, peers.limits.maximumRedialDelay)
         }
     }
 

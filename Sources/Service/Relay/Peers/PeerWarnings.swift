@@ -5,44 +5,49 @@ internal import Primitives
 struct PeerWarnings {
     static let interval = Duration.seconds(60)
     /// How many distinct warnings are remembered. Further ones are not logged.
-    static let limit = 256
+    static let maximumEntries = 256
 
     private struct Key: Hashable {
-        let about: String
-        let what: String
+        let peerName: String
+        let topic: String
     }
 
     private struct Entry {
         var reason: String
         var remedy: String
         var cause: Hello.RefusalCause
-        var at: Instant
-        var last: WallTime
+        var loggedAt: Instant
+        var lastOccurredAt: WallTime
     }
 
     private var seen: [Key: Entry] = [:]
 
     /// Records an occurrence, and returns whether to log it: true unless it was logged in the last minute.
-    mutating func isNew(
+    mutating func recordOccurrence(
         about: String, _ what: String, _ reason: String, remedy: String, _ cause: Hello.RefusalCause, _ now: Now
     ) -> Bool {
-        let key = Key(about: about, what: what)
-        if let known = seen[key], now.instant - known.at < PeerWarnings.interval {
-            seen[key] = Entry(reason: reason, remedy: remedy, cause: cause, at: known.at, last: now.wall)
+        let key = Key(peerName: about, topic: what)
+        if let known = seen[key], now.instant - known.loggedAt < PeerWarnings.interval {
+            seen[key] = Entry(
+                reason: reason, remedy: remedy, cause: cause, loggedAt: known.loggedAt, lastOccurredAt: now.wall)
             return false
         }
-        if seen.count >= PeerWarnings.limit {
-            seen = seen.filter { now.instant - $0.value.at < PeerWarnings.interval }
-            guard seen.count < PeerWarnings.limit else { return false }
+        if seen.count >= PeerWarnings.maximumEntries {
+            seen = seen.filter { now.instant - $0.value.loggedAt < PeerWarnings.interval }
+            guard seen.count < PeerWarnings.maximumEntries else { return false }
         }
-        seen[key] = Entry(reason: reason, remedy: remedy, cause: cause, at: now.instant, last: now.wall)
+        seen[key] = Entry(reason: reason, remedy: remedy, cause: cause, loggedAt: now.instant, lastOccurredAt: now.wall)
         return true
     }
 
     /// The remembered warnings, newest first.
     var recent: [PeerRefusal] {
-        seen.map { PeerRefusal(about: $0.about, reason: $1.reason, remedy: $1.remedy, cause: $1.cause, last: $1.last) }
-            .sorted { ($1.last, $0.about, $0.reason) < ($0.last, $1.about, $1.reason) }
+        seen.map {
+            PeerRefusal(
+                peerName: $0.peerName, reason: $1.reason, remedy: $1.remedy, cause: $1.cause,
+                lastOccurredAt: $1.lastOccurredAt)
+        }
+        .sorted { ($1.lastOccurredAt, $0.peerName, $0.reason) < ($0.lastOccurredAt, $1.peerName, $1.reason) }
     }
 }
 
@@ -54,7 +59,7 @@ extension Peers {
         "stop it; it can rejoin only with an empty data directory. The others have its mail, unless you accepted "
         + "a loss: only then rescue it with baton journal export OUT"
 
-    static func remedy(for refusal: Acquaintances.Refusal) -> String {
+    static func remedy(for refusal: HelloValidator.Refusal) -> String {
         switch refusal {
         case .otherCluster: sameNameRemedy
         case .forgotten: newDiskRemedy
@@ -71,7 +76,7 @@ extension Peers {
         }
     }
 
-    func cause(of refusal: Acquaintances.Refusal, _ hello: Hello) -> Hello.RefusalCause {
+    func cause(of refusal: HelloValidator.Refusal, _ hello: Hello) -> Hello.RefusalCause {
         switch refusal {
         case .nameTaken: .nameTaken
         // Only the disk id differs. If the node name differed, the address would be wrong, which the operator must be told.
@@ -81,7 +86,7 @@ extension Peers {
     }
 
     /// Describes a refusal. Both nodes log the text, so it names them instead of saying 'we' or 'you'.
-    func describe(for refusal: Acquaintances.Refusal, _ hello: Hello) -> String {
+    func describe(for refusal: HelloValidator.Refusal, _ hello: Hello) -> String {
         let (me, them) = (settings.me.node, hello.from.node)
         return switch refusal {
         case .otherCluster(let theirs):

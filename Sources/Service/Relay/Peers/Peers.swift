@@ -28,14 +28,14 @@ package final class Peers {
     var onPeerClock: () -> Void = {}
     /// See `VersionGate.isNewCluster`.
     package var isNewCluster: () -> Bool = { true }
-    var answerJoin: Joining.Responder?
+    var joinResponder: JoinProtocol.Responder?
 
-    private(set) var acquaintances: Acquaintances
+    private(set) var acquaintances: HelloValidator
     private(set) var peers: [ReplicaID: Peer] = [:]
     private(set) var links: [HostPort: PeerLink] = [:]
     private var listener: Listener?
     /// Incoming connections that are still in the handshake, oldest first.
-    private var ungreeted: [Connection] = []
+    private var handshakingConnections: [Connection] = []
     private var activeProbes: Set<ReplicaID> = []
     private var warnings = PeerWarnings()
     /// Clock offset warnings. They are separate from `warnings`, which `status` reports as refusals.
@@ -59,7 +59,7 @@ package final class Peers {
         self.liveReplicas = live
         self.isForgotten = isForgotten
         random = SeededRandom(seed: seed)
-        acquaintances = Acquaintances(
+        acquaintances = HelloValidator(
             me: settings.me, cluster: settings.cluster, protocols: settings.protocols)
     }
 
@@ -74,15 +74,15 @@ package final class Peers {
             if !self.isStopped { self.listenerFailed?("\(listener.boundAddress): the cluster listener failed") }
         }
         for seed in settings.seeds { dial(seed, of: nil) }
-        refreshLater()
-        sampleLossLater()
+        scheduleHelloRefresh()
+        scheduleLossSampling()
     }
 
     /// The listening address, with the actual port if port 0 was configured.
     package var boundAddress: SocketAddress? { listener?.boundAddress }
 
     /// The address that peers are told to dial.
-    package var advertised: String { settings.advertise ?? listener?.boundAddress.description ?? "" }
+    package var advertisedAddress: String { settings.advertise ?? listener?.boundAddress.description ?? "" }
 
     /// Dials new seeds, drops removed ones at which no peer has answered, and adapts the timeouts to the lease.
     func reload(seeds: [HostPort], lease: Duration) {
@@ -100,7 +100,7 @@ package final class Peers {
     /// Waits at most `limit` until all queued messages have been passed to the kernel.
     package func drain(within limit: Duration) async {
         let deadline = Clock.instant() + limit
-        for peer in peers.values { await peer.sending?.drain(deadline: deadline) }
+        for peer in peers.values { await peer.sendingConnection?.drain(deadline: deadline) }
     }
 
     /// Closes all connections, then the listener. Release leases first: without a listener this process counts as dead.
@@ -110,26 +110,28 @@ package final class Peers {
         for link in links.values { link.stop() }
         links = [:]
         for peer in peers.values {
-            peer.dialed?.discard()
-            peer.accepted?.discard()
+            peer.outgoingConnection?.discard()
+            peer.incomingConnection?.discard()
             peer.resumeWaiters()
         }
         peers = [:]
-        for connection in ungreeted { connection.abort() }
-        ungreeted = []
+        for connection in handshakingConnections { connection.abort() }
+        handshakingConnections = []
         listener?.close()
     }
 
     // MARK: Effects from the node
 
     /// Drops the message if the peer is not connected.
-    package func send(_ message: Message, to peer: ReplicaID) { peers[peer]?.sending?.send(message) }
+    package func send(_ message: Message, to peer: ReplicaID) { peers[peer]?.sendingConnection?.send(message) }
 
     /// Adds and dials a peer that is known from gossip or from disk. `incarnation` is its last known one, or 0.
     package func addKnownPeer(_ peer: ReplicaID, address: String, incarnation: UInt64 = 0) {
-        acquaintances.recall(peer, incarnation: incarnation)
-        guard peer != settings.me, peers.count < Limits.links, let target = HostPort(text: address) else { return }
-        if peers[peer] == nil { peers[peer] = Peer(peer, address: address, since: Clock.wall()) }
+        acquaintances.restorePeer(peer, incarnation: incarnation)
+        guard peer != settings.me, peers.count < Limits.maximumLinks, let target = HostPort(text: address) else {
+            return
+        }
+        if peers[peer] == nil { peers[peer] = Peer(peer, address: address, stateChangedAt: Clock.wall()) }
         dial(target, of: peer)
     }
 
@@ -140,8 +142,8 @@ package final class Peers {
             links[address] = nil
         }
         guard let peer = peers.removeValue(forKey: id) else { return }
-        peer.dialed?.discard()
-        peer.accepted?.discard()
+        peer.outgoingConnection?.discard()
+        peer.incomingConnection?.discard()
         peer.resumeWaiters()
     }
 
@@ -149,7 +151,7 @@ package final class Peers {
     package func switchVersions(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
         acquaintances.protocols = versions
         for peer in peers.values {
-            for connection in [peer.dialed, peer.accepted].compactMap(\.self) {
+            for connection in [peer.outgoingConnection, peer.incomingConnection].compactMap(\.self) {
                 if ready.contains(peer.id) { connection.send(hello(to: peer.id)) } else { connection.end(.closedByUs) }
             }
         }
@@ -158,18 +160,23 @@ package final class Peers {
     /// Switches to new secrets. Connections that use a removed secret are redialed, and closed after a grace period.
     package func replaceSecrets(_ new: ClusterSecrets) {
         secrets = new
-        for peer in peers.values where peer.dialed.map(isOutdated) == true {
+        for peer in peers.values where peer.outgoingConnection.map(usesRemovedSecret) == true {
             guard let endpoint = peer.endpoint, let address = HostPort(text: endpoint.description) else { continue }
-            loop.spawnLocal { _ = await self.dial(address, for: peer.id, limits: self.limits.dial) }
+            loop.spawnLocal { _ = await self.dial(address, for: peer.id, limits: self.limits.dialTimeouts) }
         }
-        loop.timer(at: Clock.instant() + limits.oldSecret) { [weak self] in self?.endOutdated() }
+        loop.timer(at: Clock.instant() + limits.removedSecretGracePeriod) { [weak self] in
+            self?.closeConnectionsWithRemovedSecret()
+        }
     }
 
-    private func isOutdated(_ connection: PeerConnection) -> Bool { !secrets.names.contains(connection.secret) }
+    private func usesRemovedSecret(_ connection: PeerConnection) -> Bool {
+        !secrets.fingerprints.contains(connection.secretFingerprint)
+    }
 
-    private func endOutdated() {
+    private func closeConnectionsWithRemovedSecret() {
         for peer in peers.values {
-            for connection in [peer.dialed, peer.accepted].compactMap(\.self) where isOutdated(connection) {
+            for connection in [peer.outgoingConnection, peer.incomingConnection].compactMap(\.self)
+            where usesRemovedSecret(connection) {
                 warn(
                     "peer-refused", about: "\(peer.id.node) (\(connection.connection.peer.host))",
                     "the peer still uses a secret that is no longer in cluster.secretFiles",
@@ -185,17 +192,17 @@ package final class Peers {
         loop.spawnLocal {
             let result = await self.probe(id)
             self.activeProbes.remove(id)
-            self.feed(.knocked(id, result))
+            self.feed(.portProbed(id, result))
         }
     }
 
-    private func probe(_ id: ReplicaID) async -> ProcessWatch.Knock {
+    private func probe(_ id: ReplicaID) async -> ProcessWatch.PortProbeResult {
         guard let known = peers[id]?.endpoint, let address = HostPort(text: known.description) else { return .hung }
         switch await dial(address, for: id, limits: .livenessProbe) {
         case .greeted(let peer): return peer == id ? .greeted : .hung
         case .refused: return .refused
         case .endedEarly: return .endedEarly
-        case .hung, .rejected, .ourselves: return .hung
+        case .unreachable, .rejected, .ourselves: return .hung
         }
     }
 
@@ -203,8 +210,8 @@ package final class Peers {
 
     /// Creates a link that keeps redialing the address. `peer` is nil for a seed.
     func dial(_ address: HostPort, of peer: ReplicaID?) {
-        guard !isStopped, links[address] == nil, address.description != advertised else { return }
-        guard links.count < Limits.links else {
+        guard !isStopped, links[address] == nil, address.description != advertisedAddress else { return }
+        guard links.count < Limits.maximumLinks else {
             return warn("peer-refused", about: address.description, "too many peer addresses are already in use")
         }
         let link = PeerLink(address, of: peer, self)
@@ -224,10 +231,10 @@ package final class Peers {
     // MARK: Greetings
 
     /// Validates a peer's `Hello`, and throws the reason if the peer must be refused.
-    func validate(_ hello: Hello, acceptedOn connection: Connection? = nil) throws(Acquaintances.Refusal) {
+    func validate(_ hello: Hello, acceptedOn connection: Connection? = nil) throws(HelloValidator.Refusal) {
         if isClone(hello, connection) { throw .clone }
         if hello.cluster == settings.cluster, isForgotten(hello.from) { throw .forgotten }
-        try acquaintances.greet(hello, live: liveReplicas().filter { $0 != settings.me })
+        try acquaintances.accept(hello, live: liveReplicas().filter { $0 != settings.me })
     }
 
     /// Detects a copied data directory: a newer incarnation connects from another address while the older one is still active.
@@ -236,17 +243,17 @@ package final class Peers {
         else {
             return false
         }
-        guard let connection, let accepted = peer.accepted else { return hello.address != peer.address }
+        guard let connection, let accepted = peer.incomingConnection else { return hello.address != peer.address }
         return hello.address != peer.address || connection.peer.address != accepted.connection.peer.address
     }
 
     /// Attaches a connection to its peer after the handshake, replacing any older one in the same direction.
     func adopt(_ greeted: GreetedConnection, _ origin: PeerConnection.Origin) -> PeerConnection {
         let (now, hello) = (Clock.now(), greeted.hello)
-        let peer = peers[hello.from] ?? Peer(hello.from, address: hello.address, since: now.wall)
+        let peer = peers[hello.from] ?? Peer(hello.from, address: hello.address, stateChangedAt: now.wall)
         peers[hello.from] = peer
         let isNew = !peer.isConnected
-        if isNew || hello.incarnation > peer.incarnation { peer.since = now.wall }
+        if isNew || hello.incarnation > peer.incarnation { peer.stateChangedAt = now.wall }
         closeSuperseded(peer, hello.incarnation, origin, now.instant)
         if let endpoint = endpoint(greeted, origin) {
             peer.endpoint = endpoint
@@ -257,11 +264,11 @@ package final class Peers {
         peer.address = hello.address
         peer.protocols = hello.protocols
         peer.formats = hello.formats
-        peer.heardAt = now.instant
+        peer.lastReceivedAt = now.instant
         let adopted = PeerConnection(greeted, with: peer, origin: origin, self)
         switch origin {
-        case .dialed: peer.dialed = adopted
-        case .accepted: peer.accepted = adopted
+        case .dialed: peer.outgoingConnection = adopted
+        case .accepted: peer.incomingConnection = adopted
         }
         if isNew {
             report("peer-connected", .info, [.init("peer", peer.id.node), .init("address", peer.address)])
@@ -287,43 +294,45 @@ package final class Peers {
         _ peer: Peer, _ incarnation: UInt64, _ origin: PeerConnection.Origin, _ now: Instant
     ) {
         let isLater = incarnation > peer.incarnation
-        let wasCut = isQuiet(peer) || origin == .accepted && peer.accepted != nil
-        func endsToo(_ other: PeerConnection) -> Bool { isLater || wasCut && now - other.since >= limits.redialAfter }
-        if let dialed = peer.dialed, origin == .dialed || endsToo(dialed) {
+        let wasCut = isQuiet(peer) || origin == .accepted && peer.incomingConnection != nil
+        func endsToo(_ other: PeerConnection) -> Bool {
+            isLater || wasCut && now - other.connectedAt >= limits.redialAfter
+        }
+        if let dialed = peer.outgoingConnection, origin == .dialed || endsToo(dialed) {
             dialed.discard()
-            peer.dialed = nil
+            peer.outgoingConnection = nil
             if origin != .dialed { peer.resumeWaiters() }
         }
-        if let accepted = peer.accepted, origin == .accepted || endsToo(accepted) {
+        if let accepted = peer.incomingConnection, origin == .accepted || endsToo(accepted) {
             accepted.discard()
-            peer.accepted = nil
+            peer.incomingConnection = nil
         }
     }
 
-    func isQuiet(_ peer: Peer) -> Bool { Clock.instant() >= peer.heardAt + limits.redialAfter }
+    func isQuiet(_ peer: Peer) -> Bool { Clock.instant() >= peer.lastReceivedAt + limits.redialAfter }
 
     /// Repeats the `Hello` periodically to keep the clock offsets current, because clocks can be set at any time.
-    private func refreshLater() {
-        loop.timer(at: Clock.instant() + Limits.refresh) { [weak self] in
+    private func scheduleHelloRefresh() {
+        loop.timer(at: Clock.instant() + Limits.helloInterval) { [weak self] in
             guard let self, !isStopped else { return }
-            refreshNow()
-            refreshLater()
+            sendHelloToAllPeers()
+            scheduleHelloRefresh()
         }
     }
 
-    private func sampleLossLater() {
+    private func scheduleLossSampling() {
         loop.timer(at: Clock.instant() + .seconds(5)) { [weak self] in
             guard let self, !isStopped else { return }
-            for peer in peers.values { peer.sending?.sampleLoss() }
-            sampleLossLater()
+            for peer in peers.values { peer.sendingConnection?.sampleLoss() }
+            scheduleLossSampling()
         }
     }
 
-    func refreshNow() {
-        for peer in peers.values { peer.sending?.send(hello(to: peer.id)) }
+    func sendHelloToAllPeers() {
+        for peer in peers.values { peer.sendingConnection?.send(hello(to: peer.id)) }
     }
 
-    func refresh(_ peer: Peer, _ hello: Hello) {
+    func handleRepeatedHello(_ peer: Peer, _ hello: Hello) {
         guard hello.from == peer.id, hello.incarnation == peer.incarnation else { return }
         peer.protocols = hello.protocols
         learnVersion(hello)
@@ -340,7 +349,7 @@ package final class Peers {
         let offset = hello.wall - now.wall
         let ahead = offset.milliseconds
         guard abs(ahead) > Limits.clockTolerance.milliseconds,
-            clockWarnings.isNew(about: peer.id.node, "clock", "", remedy: "", .other, now)
+            clockWarnings.recordOccurrence(about: peer.id.node, "clock", "", remedy: "", .other, now)
         else { return }
         let reason =
             "the peer's wall clock is \((ahead < 0 ? Duration.zero - offset : offset).short) "
@@ -352,16 +361,16 @@ package final class Peers {
 
     func handleDisconnect(_ ended: PeerConnection, _ end: ProcessWatch.End) {
         let peer = ended.peer
-        if peer.dialed === ended {
-            peer.dialed = nil
+        if peer.outgoingConnection === ended {
+            peer.outgoingConnection = nil
             peer.resumeWaiters()
-        } else if peer.accepted === ended {
-            peer.accepted = nil
+        } else if peer.incomingConnection === ended {
+            peer.incomingConnection = nil
         } else {
             return  // already replaced or detached
         }
         guard !peer.isConnected, !isStopped else { return }
-        peer.since = Clock.wall()
+        peer.stateChangedAt = Clock.wall()
         report("peer-lost", .warning, [.init("peer", peer.id.node), .init("reason", end.displayText)])
         feed(.disconnected(peer.id, end))
     }
@@ -372,17 +381,17 @@ package final class Peers {
 
     /// Tracks a new connection. At the limit it aborts the oldest, since a real peer's handshake takes milliseconds.
     func admit(_ connection: Connection) {
-        if ungreeted.count >= limits.maximumUngreeted {
-            ungreeted.removeFirst().abort()
+        if handshakingConnections.count >= limits.maximumHandshaking {
+            handshakingConnections.removeFirst().abort()
             warn(
                 "peer-refused", about: connection.peer.host, "too many connections that have not identified themselves")
         }
-        ungreeted.append(connection)
+        handshakingConnections.append(connection)
     }
 
-    func removeUngreeted(_ connection: Connection) { ungreeted.removeAll { $0 === connection } }
+    func removeHandshaking(_ connection: Connection) { handshakingConnections.removeAll { $0 === connection } }
 
-    var ungreetedCount: Int { ungreeted.count }
+    var handshakingCount: Int { handshakingConnections.count }
 
     // MARK: Warnings and status
 
@@ -391,7 +400,9 @@ package final class Peers {
         _ event: StaticString, about: String, once: String? = nil, _ reason: String, remedy: String = "",
         cause: Hello.RefusalCause = .other
     ) {
-        guard warnings.isNew(about: about, once ?? reason, reason, remedy: remedy, cause, Clock.now()) else { return }
+        guard warnings.recordOccurrence(about: about, once ?? reason, reason, remedy: remedy, cause, Clock.now()) else {
+            return
+        }
         report(event, .warning, [.init("peer", about), .init("reason", reason)])
     }
 
@@ -410,14 +421,15 @@ package final class Peers {
     package var status: [PeerStatus] {
         var shown = peers.values.map { peer in
             PeerStatus(
-                id: peer.id, address: peer.address, hasOutgoingConnection: peer.dialed != nil,
-                hasIncomingConnection: peer.accepted != nil,
-                since: peer.since, incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
+                id: peer.id, address: peer.address, hasOutgoingConnection: peer.outgoingConnection != nil,
+                hasIncomingConnection: peer.incomingConnection != nil,
+                stateChangedAt: peer.stateChangedAt, incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
                 protocols: peer.protocols, formats: peer.formats,
                 clockOffset: peer.clockOrigin.map { $0 - Clock.systemNow().origin },
-                problem: peer.dialed != nil ? nil : HostPort(text: peer.address).flatMap { links[$0]?.failure },
-                queued: (peer.dialed?.queued ?? 0) + (peer.accepted?.queued ?? 0),
-                packetLoss: peer.sending?.loss.share ?? 0)
+                problem: peer.outgoingConnection != nil
+                    ? nil : HostPort(text: peer.address).flatMap { links[$0]?.failure },
+                queuedBytes: (peer.outgoingConnection?.queuedBytes ?? 0) + (peer.incomingConnection?.queuedBytes ?? 0),
+                packetLoss: peer.sendingConnection?.loss.lossRatio ?? 0)
         }
         for link in links.values where link.lastPeer == nil && !link.isOurselves {
             let address = link.address.description
@@ -425,7 +437,7 @@ package final class Peers {
             shown.append(
                 PeerStatus(
                     address: address, hasOutgoingConnection: false, hasIncomingConnection: false, problem: link.failure,
-                    queued: 0))
+                    queuedBytes: 0))
         }
         return shown.sorted { ($0.id?.node ?? "~", $0.address) < ($1.id?.node ?? "~", $1.address) }
     }

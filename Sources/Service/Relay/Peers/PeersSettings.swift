@@ -15,7 +15,7 @@ extension Peers {
         package var advertise: String?
         /// The addresses to dial at start-up, which may include this node's own.
         package var seeds: [HostPort]
-        /// The cluster versions at start-up (`VersionGate.spoken`).
+        /// The cluster versions at start-up (`VersionGate.helloVersionRange`).
         package var protocols: ClosedRange<UInt32> = VersionGate.readable
         package var formats: ClosedRange<UInt32> = 1...1
         package var limits: Limits
@@ -37,20 +37,20 @@ extension Peers {
 
     package struct Limits: Sendable {
         /// The time allowed for the TLS handshake and the exchange of `Hello` messages.
-        package var greeting = Duration.seconds(5)
-        package var connect = Duration.seconds(2)
+        package var greetingTimeout = Duration.seconds(5)
+        package var connectTimeout = Duration.seconds(2)
         /// How many incoming connections may be in the handshake at once.
-        package var maximumUngreeted = 128
+        package var maximumHandshaking = 128
         /// A peer is disconnected if more bytes than this are queued for it.
-        package var queued = 32 << 20
+        package var maximumQueuedBytes = 32 << 20
         /// A peer that sends nothing for this long is disconnected. Heartbeats are sent eight times per lease.
         package var disconnectAfter: Duration
         /// A peer that sends nothing for this long is redialed.
         package var redialAfter: Duration
         /// The grace period for replacing connections whose secret was removed. After it they are closed.
-        package var oldSecret = Duration.seconds(5)
-        package var firstPause = Duration.milliseconds(50)
-        package var longestPause = Duration.seconds(1)
+        package var removedSecretGracePeriod = Duration.seconds(5)
+        package var initialRedialDelay = Duration.milliseconds(50)
+        package var maximumRedialDelay = Duration.seconds(1)
 
         package init(lease: Duration) {
             disconnectAfter = lease * 5
@@ -63,23 +63,26 @@ extension Peers {
         }
 
         /// While a connection buffers more bytes than this, further messages wait in `PeerConnection`'s queues.
-        static let window = Connection.lowWater
+        static let sendWindowBytes = Connection.lowWater
         /// The limit on unsent bytes in the kernel's socket buffer.
-        static let unsent = 128 << 10
-        static let links = 1024
+        static let maximumKernelUnsentBytes = 128 << 10
+        static let maximumLinks = 1024
         /// The interval at which the `Hello` is repeated on a connection.
-        static let refresh = Duration.seconds(60)
+        static let helloInterval = Duration.seconds(60)
         /// A larger clock offset between nodes is logged, because wall time is used for timestamps and retries.
         static let clockTolerance = Duration.seconds(5)
 
         /// The timeouts of one connection attempt.
-        struct Dial {
-            var connect: Duration
-            var greeting: Duration
+        struct DialTimeouts {
+            var connectTimeout: Duration
+            var greetingTimeout: Duration
             /// For liveness probes. A running peer sends its `Hello` in milliseconds, and a paused one never does.
-            static let livenessProbe = Dial(connect: ProcessWatch.connectLimit, greeting: .seconds(1))
+            static let livenessProbe = DialTimeouts(
+                connectTimeout: ProcessWatch.connectTimeout, greetingTimeout: .seconds(1))
         }
 
-        var dial: Dial { Dial(connect: connect, greeting: greeting) }
+        var dialTimeouts: DialTimeouts {
+            DialTimeouts(connectTimeout: connectTimeout, greetingTimeout: greetingTimeout)
+        }
     }
 }

@@ -6,23 +6,23 @@ internal import Primitives
 
 extension ContentReference {
     /// The run's bytes, if the cached frame contains all of them.
-    func inMemory(_ run: ContentPiece) -> ArraySlice<UInt8>? {
+    func cachedBytes(_ run: ContentPiece) -> ArraySlice<UInt8>? {
         guard let frame, run.offset >= frameOffset else { return nil }
         let start = run.offset - frameOffset
         guard start + UInt64(run.count) <= UInt64(frame.count) else { return nil }
         return frame[Int(start)..<Int(start) + Int(run.count)]
     }
 
-    var isInMemory: Bool { runs.allSatisfy { inMemory($0) != nil } }
+    var isInMemory: Bool { byteRanges.allSatisfy { cachedBytes($0) != nil } }
 }
 
 extension JournalFiles {
     /// Reads up to `limit` bytes from the start of a message; nil after a read error. Blocks.
     func read(_ content: ContentReference, limit: Int) -> [UInt8]? {
         var bytes: [UInt8] = []
-        for run in content.runs where bytes.count < limit {
+        for run in content.byteRanges where bytes.count < limit {
             let count = min(Int(run.count), limit - bytes.count)
-            if let slice = content.inMemory(run) {
+            if let slice = content.cachedBytes(run) {
                 bytes.append(contentsOf: slice.prefix(count))
                 continue
             }
@@ -36,7 +36,9 @@ extension JournalFiles {
     func read(_ journal: JournalID, at offset: UInt64, count: Int) -> Result<[UInt8], FileError> {
         guard let file = self[journal] else { return .failure(FileError("read", "journal \(journal)", code: ENOENT)) }
         // Compaction may have dropped the message meanwhile. Its range would read as zeros, which must not be sent.
-        guard file.stores(offset, count: count) else { return .failure(FileError("read", file.path, code: ENODATA)) }
+        guard file.containsBytes(offset, count: count) else {
+            return .failure(FileError("read", file.path, code: ENODATA))
+        }
         do throws(FileError) {
             let bytes = try file.read(at: offset, count: count)
             return bytes.count == count ? .success(bytes) : .failure(FileError("read all of", file.path, code: ENODATA))

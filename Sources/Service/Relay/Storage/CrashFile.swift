@@ -7,7 +7,7 @@ internal import Platform
 /// crashing process may have run out of file descriptors or disk space.
 final class CrashFile: Sendable {
     /// The size limit in bytes. If a node keeps crashing while it has no majority, the oldest records are dropped.
-    private static let limit = 64 << 10
+    private static let maximumSize = 64 << 10
 
     /// The crashes of earlier processes, oldest first.
     let crashes: [Crash]
@@ -19,7 +19,7 @@ final class CrashFile: Sendable {
         let path = directory.path + "/crashes"
         file = try OpenFile(path, .create)
         let bytes = try readFile(path) ?? []
-        let kept = bytes.suffix(CrashFile.limit)
+        let kept = bytes.suffix(CrashFile.maximumSize)
         if kept.count < bytes.count {
             try file.write(kept, at: 0)
             try file.truncate(to: UInt64(kept.count))
@@ -35,5 +35,5 @@ final class CrashFile: Sendable {
     }
 
     /// Errors are ignored: without reserved space, a record is lost only if the disk is full at the crash.
-    private func reserveSpace() { _ = baton_reserve_space(file.descriptor, Int64(CrashFile.limit + 4096)) }
+    private func reserveSpace() { _ = baton_reserve_space(file.descriptor, Int64(CrashFile.maximumSize + 4096)) }
 }

@@ -10,10 +10,10 @@ package import Primitives
 package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertible {
     package var description: String
     /// Restarting will not help: the operator must change the setup.
-    package var isConfiguration: Bool
-    package init(_ description: String, isConfiguration: Bool = false) {
+    package var isConfigurationError: Bool
+    package init(_ description: String, isConfigurationError: Bool = false) {
         self.description = description
-        self.isConfiguration = isConfiguration
+        self.isConfigurationError = isConfigurationError
     }
 }
 
@@ -22,7 +22,7 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     node.json               the cluster's and node's names, the disk id, the format
 ///     incarnation             the highest start time used so far (`LastStart`)
 ///     lock                    flock: one process at a time
-///     reserve                 preallocated space that is released when the disk is full (`Reserve`)
+///     reserve                 preallocated space that is released when the disk is full (`DiskReserve`)
 ///     ledger                  each journal's promise, and tombstones (`Ledger`)
 ///     made                    the journals whose files were created here
 ///     acquainted              the peers that this node has been in contact with
@@ -98,13 +98,13 @@ package final class DataDirectory: Sendable {
         }
         let lastStart = try LastStart(in: path)
         versions = VersionGate(
-            readable: readable, marked: UInt32(max(identity.format, DataDirectory.format) - 1),
+            readable: readable, diskVersion: UInt32(max(identity.format, DataDirectory.format) - 1),
             isNewCluster: identity.newCluster == true, mayFinalizeItself: lastStart.mayFinalizeItself)
         for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
         where has != wants {
             throw DataDirectoryError(
                 "data directory \(path) belongs to \(what) \"\(has)\", not \"\(wants)\"; correct \(what).name or "
-                    + "node.dataDirectory in the configuration", isConfiguration: true)
+                    + "node.dataDirectory in the configuration", isConfigurationError: true)
         }
         self.path = path
         self.cluster = cluster
@@ -116,9 +116,9 @@ package final class DataDirectory: Sendable {
             return
         }
         for folder in ["/journals", "/history"] { try makeDirectory(path + folder) }
-        try DataDirectory.complete(&identity, in: path)
+        try DataDirectory.initializeIfNew(&identity, in: path)
         previousIncarnation = lastStart.incarnation
-        incarnation = try lastStart.storeNext()
+        incarnation = try lastStart.storeNextIncarnation()
     }
 
     /// Falls back to read-only, so that a node on a read-only file system can still start and report the problem.
@@ -132,13 +132,13 @@ package final class DataDirectory: Sendable {
     }
 
     /// Initializes a new directory. The ledger is written before `node.json`, so `node.json` without a ledger means data loss.
-    private static func complete(_ identity: inout Identity, in path: String) throws {
+    private static func initializeIfNew(_ identity: inout Identity, in path: String) throws {
         let isNew = access(path + "/node.json", F_OK) != 0
         guard isNew else {
             guard identity.format >= format else {
                 throw DataDirectoryError(
                     "\(path) has format \(identity.format), which was never released; move it away",
-                    isConfiguration: true)
+                    isConfigurationError: true)
             }
             return
         }
@@ -205,7 +205,7 @@ package final class DataDirectory: Sendable {
                 "\(path)/\(DataDirectory.ledgerName) is missing or damaged: this disk's commitments to "
                     + "its peers are unknown, so it counts as lost; move \(path) away and start again, and "
                     + "the node rejoins with a new disk (on a standalone node, recover the queue from the "
-                    + "moved directory with baton journal export)", isConfiguration: true)
+                    + "moved directory with baton journal export)", isConfigurationError: true)
         }
         return ledger
     }
@@ -227,13 +227,13 @@ package final class DataDirectory: Sendable {
     }
 
     /// Nil if the file is damaged. The node then rediscovers its peers.
-    func loadKnownPeers() throws(FileError) -> [Acquaintance]? {
+    func loadKnownPeers() throws(FileError) -> [KnownPeer]? {
         guard let bytes = try readFile(path + "/" + DataDirectory.knownPeersName) else { return [] }
-        return Acquaintance.decode(bytes)
+        return KnownPeer.decode(bytes)
     }
 
-    func store(_ acquainted: [Acquaintance]) throws(FileError) {
-        try writeFile(DataDirectory.knownPeersName, in: path, Acquaintance.encode(acquainted))
+    func store(_ acquainted: [KnownPeer]) throws(FileError) {
+        try writeFile(DataDirectory.knownPeersName, in: path, KnownPeer.encode(acquainted))
     }
 
     /// Nil if the file is damaged.
@@ -253,7 +253,7 @@ package final class DataDirectory: Sendable {
     /// Writes cluster records, which carry their own checksums. Offset 0 replaces the whole file.
     func storeRecords(_ records: [UInt8], at offset: UInt64) throws(FileError) {
         guard offset > 0 else { return try writeFile(DataDirectory.recordsName, in: path, records) }
-        let file = try OpenFile.waitingForDescriptor(path + "/" + DataDirectory.recordsName, .readWrite)
+        let file = try OpenFile.openWaitingForDescriptor(path + "/" + DataDirectory.recordsName, .readWrite)
         try file.write(records[...], at: offset)
         try file.synchronize()
     }

@@ -27,11 +27,15 @@ enum CompactionResult: Sendable {
 /// copying. The disk thread adds the frames that arrived meanwhile, and replaces the file.
 extension DiskThread {
     func compact(_ journal: JournalID, checkpoint: Range<UInt64>, end: UInt64) {
-        guard let source = open[journal]?.file, compactions[journal] == nil else { return answer(journal, upTo: 0) }
-        guard source.layout.tail < checkpoint.upperBound else { return answer(journal, upTo: checkpoint.upperBound) }
+        guard let source = openJournals[journal]?.file, compactions[journal] == nil else {
+            return reportCompaction(journal, upTo: 0)
+        }
+        guard source.layout.tail < checkpoint.upperBound else {
+            return reportCompaction(journal, upTo: checkpoint.upperBound)
+        }
         let compaction = RunningCompaction(journal: journal, checkpoint: checkpoint, end: end)
         compactions[journal] = compaction
-        helpers.background.begin { [self] in enqueue(.compacted(journal, rewrite(source, for: compaction))) }
+        helpers.background.enqueue { [self] in enqueue(.compacted(journal, rewrite(source, for: compaction))) }
     }
 
     /// Runs on the background thread.
@@ -69,18 +73,18 @@ extension DiskThread {
     func finishCompaction(of journal: JournalID, _ result: CompactionResult) throws(FileError) {
         guard let compaction = compactions.removeValue(forKey: journal), !compaction.isObsolete else {
             if case .written(let rewrite, _) = result { rewrite.discard() }
-            return answer(journal, upTo: 0)
+            return reportCompaction(journal, upTo: 0)
         }
         switch result {
         case .written(let rewrite, let end): try install(rewrite, writtenTo: end, compaction)
         case .needsRoom(let needed, let reason):
             markFull()
             // Compaction frees more space than it needs, so it may use the disk reserve if that is enough to complete it.
-            guard let space = reportFreeSpace(), needed <= space.free.bytes + reserve.held,
+            guard let space = reportFreeSpace(), needed <= space.free.bytes + reserve.reservedBytes,
                 reserve.release(bytes: needed)
-            else { return answer(journal, upTo: 0, failure: reason) }
+            else { return reportCompaction(journal, upTo: 0, failure: reason) }
             compact(journal, checkpoint: compaction.checkpoint, end: compaction.end)
-        case .failed(let reason): answer(journal, upTo: 0, failure: reason)
+        case .failed(let reason): reportCompaction(journal, upTo: 0, failure: reason)
         }
     }
 
@@ -94,15 +98,15 @@ extension DiskThread {
             }
         } catch {
             rewrite.discard()
-            return answer(journal, upTo: 0, failure: error.description)
+            return reportCompaction(journal, upTo: 0, failure: error.description)
         }
         adopt(journal, try rewrite.install(in: directory), length: compaction.end)
         // Closing the old file frees its blocks, which can take long.
-        helpers.background.begin { [helpers] in withExtendedLifetime(rewrite) { helpers.trimTraces() } }
-        answer(journal, upTo: compaction.checkpoint.upperBound)
+        helpers.background.enqueue { [helpers] in withExtendedLifetime(rewrite) { helpers.trimTraces() } }
+        reportCompaction(journal, upTo: compaction.checkpoint.upperBound)
     }
 
-    private func answer(_ journal: JournalID, upTo end: UInt64, failure: String? = nil) {
+    private func reportCompaction(_ journal: JournalID, upTo end: UInt64, failure: String? = nil) {
         queueEvent(.compacted(journal, upTo: end, failure: failure))
     }
 

@@ -13,20 +13,24 @@ extension DiskThread {
     func updateLedger() throws(FileError) {
         var new = ledger
         var retired: [JournalID] = []
-        for case .request(let request) in step {
+        for case .request(let request) in currentJobs {
             switch request {
             case .storePromise(let journal, let promise, _): new.promises[journal] = promise
-            case .damaged(let journal): new.damaged.insert(journal)
-            case .whole(let journal): new.damaged.remove(journal)
+            case .markDamaged(let journal): new.damagedJournals.insert(journal)
+            case .clearDamagedMark(let journal): new.damagedJournals.remove(journal)
             case .writeTombstone(let tombstone, _):
                 let journal = tombstone.journal
                 new.tombstones[journal] = tombstone.disks
                 new.promises[journal] = nil
-                new.damaged.remove(journal)
+                new.damagedJournals.remove(journal)
                 retired.append(journal)
             case .forgetTombstone(let journal):
                 // Keep the tombstone until the file is deleted, or the journal would reappear at the next start.
-                if deleting[journal] == nil { new.tombstones[journal] = nil } else { deleting[journal] = true }
+                if pendingDeletions[journal] == nil {
+                    new.tombstones[journal] = nil
+                } else {
+                    pendingDeletions[journal] = true
+                }
             default: break
             }
         }
@@ -34,9 +38,9 @@ extension DiskThread {
             try store(new)
         } catch {
             guard error.isDiskFull else { throw error }
-            return putBack(step)
+            return requeueUntilSpaceIsFree(currentJobs)
         }
-        reportStepStored()
+        reportCurrentJobsStored()
         for journal in retired { remove(journal) }
     }
 
@@ -50,21 +54,21 @@ extension DiskThread {
 
     /// Saves the journal's trace and then deletes its file, both on the background thread.
     private func remove(_ journal: JournalID) {
-        open[journal] = nil
+        openJournals[journal] = nil
         compactions[journal]?.isObsolete = true
         guard let file = files[journal] else { return }
-        deleting[journal] = false
+        pendingDeletions[journal] = false
         let saveTraces = helpers.saveTraces
-        helpers.background.begin { saveTraces(journal, file) }
+        helpers.background.enqueue { saveTraces(journal, file) }
         removeFile(of: journal)
     }
 
     /// Deletes the file in the background, and reports the result as a job.
     func removeFile(of journal: JournalID) {
         let path = directory.journalPath(journal)
-        helpers.background.begin { [self] in
+        helpers.background.enqueue { [self] in
             let isGone = unlink(path) == 0 || errno == ENOENT
-            enqueue(isGone ? .removed(journal) : .notRemoved(journal))
+            enqueue(isGone ? .removed(journal) : .removalFailed(journal))
         }
     }
 
@@ -72,7 +76,7 @@ extension DiskThread {
         try synchronizeDirectory(directory.journalsPath)
         files.set(journal, nil)
         createdJournals.remove(journal)
-        if deleting.removeValue(forKey: journal) == true { queue.append(.request(.forgetTombstone(journal))) }
+        if pendingDeletions.removeValue(forKey: journal) == true { queue.append(.request(.forgetTombstone(journal))) }
     }
 
     /// Deletes what the previous process left behind: the spare file, and the files of retired journals.
@@ -85,7 +89,7 @@ extension DiskThread {
                 remove(journal)
             } catch {
                 guard error.code != ENOENT else { continue }
-                deleting[journal] = false
+                pendingDeletions[journal] = false
                 failedDeletions.insert(journal)
             }
         }
@@ -93,18 +97,19 @@ extension DiskThread {
 
     // MARK: Jobs that run one by one
 
-    func performSingly() throws(FileError) {
+    func performUnbatchedJobs() throws(FileError) {
         // A job that replaces a whole file makes earlier jobs for that file unnecessary.
-        let records = step.lastIndex { if case .request(.storeRecords(_, at: 0, _)) = $0 { true } else { false } } ?? 0
-        let acquainted = step.lastIndex { if case .storeAcquainted = $0 { true } else { false } }
+        let records =
+            currentJobs.lastIndex { if case .request(.storeRecords(_, at: 0, _)) = $0 { true } else { false } } ?? 0
+        let acquainted = currentJobs.lastIndex { if case .storeKnownPeers = $0 { true } else { false } }
         var late: [Job] = []
-        for (index, job) in step.enumerated() {
+        for (index, job) in currentJobs.enumerated() {
             switch job {
             case .request(.storeRecords) where index < records: continue
-            case .storeAcquainted where index != acquainted: continue
+            case .storeKnownPeers where index != acquainted: continue
             default: break
             }
-            guard job.journal.map({ !blocked.contains($0) }) ?? true else {
+            guard job.journal.map({ !journalsAwaitingSpace.contains($0) }) ?? true else {
                 late.append(job)
                 continue
             }
@@ -115,33 +120,33 @@ extension DiskThread {
                 guard error.isDiskFull else { throw error }
                 markFull()
                 guard let journal = job.journal else {
-                    waiting.append(job)
+                    jobsAwaitingSpace.append(job)
                     continue
                 }
-                blocked.insert(journal)
+                journalsAwaitingSpace.insert(journal)
                 late.append(job)
             }
         }
-        putBack(late)
+        requeueUntilSpaceIsFree(late)
     }
 
     private func perform(_ job: Job) throws(FileError) {
         switch job {
         case .request(let request): try perform(request)
         case .whenWritten(_, let go): go()
-        case .storeAcquainted(let acquainted):
+        case .storeKnownPeers(let acquainted):
             try withReserve { () throws(FileError) in try directory.store(acquainted) }
         case .removed(let journal): try finishRemoval(journal)
-        case .notRemoved(let journal): failedDeletions.insert(journal)
+        case .removalFailed(let journal): failedDeletions.insert(journal)
         case .compacted(let journal, let result): try finishCompaction(of: journal, result)
-        case .spare(let isReady): spare = isReady ? .ready : .none
+        case .spareFileFinished(let isReady): spare = isReady ? .ready : .none
         }
     }
 
     private func perform(_ request: DiskRequest) throws(FileError) {
         switch request {
-        case .cut(let journal, let length, let mark):
-            try cut(journal, to: length)
+        case .truncate(let journal, let length, let mark):
+            try truncateJournal(journal, to: length)
             queueEvent(.cluster(.stored(journal, through: mark)))
         case .writeWithGaps(let journal, let offset, let bytes, let mark):
             try writeWithGaps(bytes, to: journal, at: offset)
@@ -150,7 +155,7 @@ extension DiskThread {
         case .read(let request): read(request)
         case .scan(let journal, let scan, let end): self.scan(journal, scan, upTo: end)
         case .setAside(let journal): try setAside(journal)
-        case .rescue(let journal): try rescue(journal)
+        case .rescue(let journal): try setAsideForRescue(journal)
         case .storeProgress(let progress):
             try withReserve { () throws(FileError) in try directory.store(progress) }
             queueEvent(.cluster(.progressStored))
@@ -160,12 +165,12 @@ extension DiskThread {
         case .markDisk(let version):
             try withReserve { () throws(FileError) in try directory.mark(version: version) }
             queueEvent(.diskMarked(version: version))
-        case .storePromise, .write, .writeTombstone, .forgetTombstone, .damaged, .whole: break
+        case .storePromise, .write, .writeTombstone, .forgetTombstone, .markDamaged, .clearDamagedMark: break
         }
     }
 
-    private func cut(_ journal: JournalID, to end: UInt64) throws(FileError) {
-        guard let file = open[journal]?.file else { return }
+    private func truncateJournal(_ journal: JournalID, to end: UInt64) throws(FileError) {
+        guard let file = openJournals[journal]?.file else { return }
         compactions[journal]?.isObsolete = true
         adopt(journal, try file.truncated(journal, to: end, in: directory), length: end)
     }
@@ -176,19 +181,19 @@ extension DiskThread {
         try synchronizeDirectory(directory.journalsPath)
         var new = ledger
         new.promises[journal] = nil
-        new.damaged.remove(journal)
-        open[journal] = nil
+        new.damagedJournals.remove(journal)
+        openJournals[journal] = nil
         createdJournals.remove(journal)
         try store(new)
     }
 
-    private func rescue(_ journal: JournalID) throws(FileError) {
+    private func setAsideForRescue(_ journal: JournalID) throws(FileError) {
         let path = directory.journalPath(journal)
         let target = "\(path).\(hexadecimal(randomBytes(4)))\(DataDirectory.rescuedSuffix)"
         guard rename(path, target) == 0 || errno == ENOENT else { throw FileError("rename", path) }
         try synchronizeDirectory(directory.journalsPath)
         compactions[journal]?.isObsolete = true
-        open[journal] = nil
+        openJournals[journal] = nil
         files.set(journal, nil)
         createdJournals.remove(journal)
         try withReserve { () throws(FileError) in try directory.store(made: createdJournals) }
@@ -200,7 +205,7 @@ extension DiskThread {
     private func read(_ request: ReadRequest) {
         let file = files[request.journal]
         let report = helpers.report
-        helpers.reader.begin {
+        helpers.reader.enqueue {
             do throws(FileError) {
                 let frames = try request.frames { (offset, count) throws(FileError) in
                     try file?.read(at: offset, count: count) ?? []
@@ -217,16 +222,16 @@ extension DiskThread {
     private func scan(_ journal: JournalID, _ scan: UInt64, upTo end: UInt64) {
         let file = files[journal]
         let report = helpers.report
-        helpers.reader.begin {
-            var reading = ScanReading(journal: journal, scan: scan, report: report)
+        helpers.reader.enqueue {
+            var reading = BatchedJournalScan(journal: journal, scan: scan, report: report)
             reading.run(file, upTo: end)
         }
     }
 }
 
 /// Scans a journal's file and reports its frames to the node in batches.
-private struct ScanReading {
-    private static let batch = 1024
+private struct BatchedJournalScan {
+    private static let framesPerBatch = 1024
 
     let journal: JournalID
     let scan: UInt64
@@ -244,17 +249,17 @@ private struct ScanReading {
         if let file {
             _ = try? scanJournal(
                 journal, length: end, afterDamage: .stop,
-                read: { offset, count in try file.read(at: offset, count: count) }, frame: { restore($0) })
+                read: { offset, count in try file.read(at: offset, count: count) }, frame: { addFrame($0) })
         }
-        deliver(isLast: true)
+        reportBatch(isLast: true)
     }
 
-    private mutating func restore(_ frame: ScannedFrame) {
+    private mutating func addFrame(_ frame: ScannedFrame) {
         frames.append(frame)
-        if frames.count == ScanReading.batch { deliver(isLast: false) }
+        if frames.count == BatchedJournalScan.framesPerBatch { reportBatch(isLast: false) }
     }
 
-    private mutating func deliver(isLast: Bool) {
+    private mutating func reportBatch(isLast: Bool) {
         report([.scanned(journal, scan: scan, frames, isLast: isLast)])
         frames = []
     }

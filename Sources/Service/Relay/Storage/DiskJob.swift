@@ -8,19 +8,19 @@ extension DiskThread {
         /// Runs the closure once the journal's earlier jobs are done, for callers that read the file directly.
         case whenWritten(JournalID, @Sendable () -> Void)
         /// Replaces the stored list of known peers.
-        case storeAcquainted([Acquaintance])
+        case storeKnownPeers([KnownPeer])
 
         // Results from the background thread.
         /// A retired journal's trace is saved, and its file is deleted.
         case removed(JournalID)
-        case notRemoved(JournalID)
+        case removalFailed(JournalID)
         /// The spare file was created, or could not be.
-        case spare(isReady: Bool)
+        case spareFileFinished(isReady: Bool)
         indirect case compacted(JournalID, CompactionResult)
     }
 
     /// Ledger updates share one sync, and so do the writes to a file. All other jobs run one by one.
-    enum Kind { case ledger, write, single }
+    enum JobKind { case ledger, write, unbatched }
 }
 
 extension DiskThread.Job {
@@ -29,7 +29,7 @@ extension DiskThread.Job {
         switch self {
         case .request(let request): request.journal
         case .whenWritten(let journal, _): journal
-        case .storeAcquainted, .removed, .notRemoved, .spare, .compacted: nil
+        case .storeKnownPeers, .removed, .removalFailed, .spareFileFinished, .compacted: nil
         }
     }
 
@@ -37,12 +37,12 @@ extension DiskThread.Job {
         if case .request(let request) = self { request.mark } else { nil }
     }
 
-    var kind: DiskThread.Kind {
-        guard case .request(let request) = self else { return .single }
+    var kind: DiskThread.JobKind {
+        guard case .request(let request) = self else { return .unbatched }
         return switch request {
-        case .storePromise, .writeTombstone, .forgetTombstone, .damaged, .whole: .ledger
+        case .storePromise, .writeTombstone, .forgetTombstone, .markDamaged, .clearDamagedMark: .ledger
         case .write: .write
-        default: .single
+        default: .unbatched
         }
     }
 }

@@ -39,50 +39,50 @@ final class DiskThread: @unchecked Sendable {
     let syncTimes = Mutex(Histogram())
     let directory: DataDirectory
     /// How many bytes of a journal's file are zero-filled at a time.
-    let chunk: UInt64
+    let zeroFillChunkSize: UInt64
     private let inbox = Mailbox<Job>()
     private var thread: SystemThread?
 
-    var open: [JournalID: JournalFile] = [:]
+    var openJournals: [JournalID: JournalFile] = [:]
     var compactions: [JournalID: RunningCompaction] = [:]
     var ledger: Ledger
     /// Retired journals whose files still exist. The value is true if the tombstone is to be dropped after deletion.
-    var deleting: [JournalID: Bool] = [:]
+    var pendingDeletions: [JournalID: Bool] = [:]
     /// Retired journals whose files could not be deleted. Deletion is retried at each check of free space.
     var failedDeletions: Set<JournalID> = []
     /// Journals whose files were created here and not deleted since.
     var createdJournals: Set<JournalID>
-    var reserve: Reserve
-    var spare = Spare.none
+    var reserve: DiskReserve
+    var spare = SpareFileState.none
     var buffer: [UInt8] = []
     var queue: [Job] = []
     /// The jobs being executed, all of one kind.
-    var step: [Job] = []
+    var currentJobs: [Job] = []
     /// Journals whose next job waits for disk space.
-    var blocked: Set<JournalID> = []
+    var journalsAwaitingSpace: Set<JournalID> = []
     /// Jobs without a journal that wait for disk space.
-    var waiting: [Job] = []
+    var jobsAwaitingSpace: [Job] = []
     private var events: [NodeEvent] = []
     private var isFull = false
     /// When the current batch began, or `reportIfSlow` last reported.
-    private var respondedAt = Clock.instant()
+    private var lastReportedAt = Clock.instant()
 
     init(
         directory: DataDirectory, ledger: Ledger = Ledger(), made: Set<JournalID> = [], files: JournalFiles,
-        chunk: UInt64 = JournalFile.chunk, helpers: Helpers
+        zeroFillChunkSize: UInt64 = JournalFile.zeroFillChunkSize, helpers: Helpers
     ) {
         self.directory = directory
         self.ledger = ledger
         self.createdJournals = made
         self.files = files
-        self.chunk = chunk
+        self.zeroFillChunkSize = zeroFillChunkSize
         self.helpers = helpers
-        reserve = Reserve(path: directory.reservePath, total: DiskSpace(at: directory.path)?.total.bytes ?? 0)
+        reserve = DiskReserve(path: directory.reservePath, total: DiskSpace(at: directory.path)?.total.bytes ?? 0)
     }
 
     /// Registers the journal's file, replacing any earlier one. Other threads may call it only before `start`.
     func adopt(_ journal: JournalID, _ file: OpenJournal, length: UInt64) {
-        open[journal] = JournalFile(file, length: length)
+        openJournals[journal] = JournalFile(file, length: length)
         files.set(journal, file)
     }
 
@@ -99,7 +99,7 @@ final class DiskThread: @unchecked Sendable {
     func stop() {
         inbox.close()
         thread?.join()
-        open = [:]
+        openJournals = [:]
         files.removeAll()
     }
 
@@ -141,12 +141,12 @@ final class DiskThread: @unchecked Sendable {
     // MARK: Reports
 
     /// Reports to the node that all jobs of the current step are durable.
-    func reportStepStored() {
-        if step.count == 1, let journal = step[0].journal, let mark = step[0].mark {
+    func reportCurrentJobsStored() {
+        if currentJobs.count == 1, let journal = currentJobs[0].journal, let mark = currentJobs[0].mark {
             return events.append(.cluster(.stored(journal, through: mark)))
         }
         var marks: [JournalID: DiskMark] = [:]
-        for job in step {
+        for job in currentJobs {
             if let journal = job.journal, let mark = job.mark { marks[journal] = max(mark, marks[journal] ?? mark) }
         }
         for (journal, mark) in marks { events.append(.cluster(.stored(journal, through: mark))) }
@@ -162,8 +162,8 @@ final class DiskThread: @unchecked Sendable {
     /// Reports progress during a long batch, so that a slow disk is not mistaken for a stalled one. Call it after each sync.
     func reportIfSlow() {
         let now = Clock.instant()
-        guard now - respondedAt > .milliseconds(500) else { return }
-        respondedAt = now
+        guard now - lastReportedAt > .milliseconds(500) else { return }
+        lastReportedAt = now
         reportFreeSpace()
         reportEvents()
     }
@@ -177,16 +177,16 @@ final class DiskThread: @unchecked Sendable {
     // MARK: Steps
 
     private func workThroughQueue() {
-        respondedAt = Clock.instant()
-        blocked.removeAll(keepingCapacity: true)
-        queue.append(contentsOf: waiting)
-        waiting.removeAll()
-        while let kind = takeStep() {
+        lastReportedAt = Clock.instant()
+        journalsAwaitingSpace.removeAll(keepingCapacity: true)
+        queue.append(contentsOf: jobsAwaitingSpace)
+        jobsAwaitingSpace.removeAll()
+        while let kind = dequeueNextJobs() {
             do throws(FileError) {
                 switch kind {
                 case .ledger: try updateLedger()
                 case .write: try write()
-                case .single: try performSingly()
+                case .unbatched: try performUnbatchedJobs()
                 }
             } catch {
                 return helpers.onDiskFailure(error)
@@ -196,12 +196,12 @@ final class DiskThread: @unchecked Sendable {
         }
     }
 
-    /// Fills `step` with each journal's leading jobs of the first runnable job's kind. Returns that kind, or nil if no job can run.
-    private func takeStep() -> Kind? {
-        step.removeAll(keepingCapacity: true)
-        if !blocked.isEmpty { dropJobsOfRetiredJournals() }
-        var kind: Kind?
-        var passed = blocked
+    /// Fills `currentJobs` with each journal's leading jobs of the first runnable job's kind. Returns that kind, or nil if no job can run.
+    private func dequeueNextJobs() -> JobKind? {
+        currentJobs.removeAll(keepingCapacity: true)
+        if !journalsAwaitingSpace.isEmpty { dropJobsOfRetiredJournals() }
+        var kind: JobKind?
+        var passed = journalsAwaitingSpace
         var rest: [Job] = []
         for job in queue {
             let journal = job.journal
@@ -209,7 +209,7 @@ final class DiskThread: @unchecked Sendable {
                 rest.append(job)
             } else if kind ?? job.kind == job.kind {
                 kind = job.kind
-                step.append(job)
+                currentJobs.append(job)
             } else {
                 if let journal { passed.insert(journal) }
                 rest.append(job)
@@ -220,16 +220,17 @@ final class DiskThread: @unchecked Sendable {
     }
 
     /// Returns jobs that hit a full disk to the front of the queue, and blocks their journals.
-    func putBack(_ jobs: [Job]) {
+    func requeueUntilSpaceIsFree(_ jobs: [Job]) {
         guard !jobs.isEmpty else { return }
         markFull()
-        for job in jobs { if let journal = job.journal { blocked.insert(journal) } }
+        for job in jobs { if let journal = job.journal { journalsAwaitingSpace.insert(journal) } }
         queue.insert(contentsOf: jobs, at: 0)
     }
 
     /// Drops the jobs that wait for disk space if their journal is about to be deleted anyway.
     private func dropJobsOfRetiredJournals() {
-        for case .request(.writeTombstone(let tombstone, _)) in queue where blocked.contains(tombstone.journal) {
+        for case .request(.writeTombstone(let tombstone, _)) in queue
+        where journalsAwaitingSpace.contains(tombstone.journal) {
             let before = queue.count
             queue.removeAll { job in
                 switch job {
@@ -238,7 +239,7 @@ final class DiskThread: @unchecked Sendable {
                 }
             }
             // If nothing was dropped, the tombstone itself is waiting for space.
-            if queue.count < before { blocked.remove(tombstone.journal) }
+            if queue.count < before { journalsAwaitingSpace.remove(tombstone.journal) }
         }
     }
 

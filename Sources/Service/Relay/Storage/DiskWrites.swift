@@ -12,27 +12,27 @@ extension DiskThread {
     private static let batchedSyncThreshold = 16
 
     /// Contiguous writes to one file.
-    private struct Run {
+    private struct ContiguousWrite {
         var journal: JournalID
         var start: UInt64
         var end: UInt64
         /// The indices of the run's jobs in `step`.
-        var jobs: [Int]
+        var jobIndices: [Int]
     }
 
     /// Writes and syncs all frames of the current step.
     func write() throws(FileError) {
         try createFiles()
         let began = Clock.instant()
-        var runs = self.runs()
+        var runs = self.contiguousWrites()
         var isGrown = false
-        for index in runs.indices where open[runs[index].journal]?.needsGrowth(upTo: runs[index].end) == true {
+        for index in runs.indices where openJournals[runs[index].journal]?.needsGrowth(upTo: runs[index].end) == true {
             try grow(runs[index])
             isGrown = true
         }
-        if !blocked.isEmpty {
+        if !journalsAwaitingSpace.isEmpty {
             postponeBlockedJobs()
-            runs = self.runs()
+            runs = self.contiguousWrites()
         }
         guard !runs.isEmpty else { return }
         // A file that grew needs a full sync, so that later writes find their blocks allocated.
@@ -49,57 +49,60 @@ extension DiskThread {
         } catch {
             // On a copy-on-write file system even zero-filled blocks may need space. The step is repeated later.
             guard error.isDiskFull else { throw error }
-            return putBack(step)
+            return requeueUntilSpaceIsFree(currentJobs)
         }
         if !compactions.isEmpty { for run in runs { recordGrowth(run.journal, upTo: run.end) } }
         let took = Clock.instant() - began
         syncTimes.withLock { $0.record(took) }
-        reportStepStored()
+        reportCurrentJobsStored()
     }
 
     /// Writes and syncs a short run with one system call.
-    private func writeSynced(_ run: Run) throws(FileError) {
+    private func writeSynced(_ run: ContiguousWrite) throws(FileError) {
         let file = try file(of: run)
         defer { reportIfSlow() }
-        try file.writeSynced(bytes(of: run.jobs[...]), at: run.start)
+        try file.writeSynced(bytes(of: run.jobIndices[...]), at: run.start)
     }
 
     private func postponeBlockedJobs() {
         var late: [Job] = []
-        step.removeAll { job in
-            guard let journal = job.journal, blocked.contains(journal) else { return false }
+        currentJobs.removeAll { job in
+            guard let journal = job.journal, journalsAwaitingSpace.contains(journal) else { return false }
             late.append(job)
             return true
         }
-        putBack(late)
+        requeueUntilSpaceIsFree(late)
     }
 
     /// Extends the run's file. If there is space for the write but not for a whole chunk, already reports the disk as full.
-    private func grow(_ run: Run) throws(FileError) {
+    private func grow(_ run: ContiguousWrite) throws(FileError) {
         do throws(FileError) {
             let room = try withReserve { () throws(FileError) in
-                try open[run.journal]?.grow(upTo: run.end, chunk: chunk, forWriteOf: run.end - run.start)
+                try openJournals[run.journal]?.grow(
+                    upTo: run.end, chunk: zeroFillChunkSize, forWriteOf: run.end - run.start)
             }
             if room == .enough { checkSpace() } else { markFull() }
         } catch {
             guard error.isDiskFull else { throw error }
-            blocked.insert(run.journal)
+            journalsAwaitingSpace.insert(run.journal)
         }
     }
 
-    private func writeInPieces(_ runs: [Run]) throws(FileError) {
+    private func writeInPieces(_ runs: [ContiguousWrite]) throws(FileError) {
         for run in runs {
             let file = try file(of: run)
             var offset = run.start
             var first = 0
-            while first < run.jobs.count {
+            while first < run.jobIndices.count {
                 var last = first
                 var count = 0
-                while last < run.jobs.count, last == first || count + size(run.jobs[last]) <= DiskThread.bufferSize {
-                    count += size(run.jobs[last])
+                while last < run.jobIndices.count,
+                    last == first || count + size(run.jobIndices[last]) <= DiskThread.bufferSize
+                {
+                    count += size(run.jobIndices[last])
                     last += 1
                 }
-                try file.write(bytes(of: run.jobs[first..<last])[...], at: offset)
+                try file.write(bytes(of: run.jobIndices[first..<last])[...], at: offset)
                 offset += UInt64(count)
                 first = last
             }
@@ -108,57 +111,61 @@ extension DiskThread {
         }
         var synced: Set<JournalID> = []
         for run in runs where synced.insert(run.journal).inserted {
-            try open[run.journal]?.synchronize()
+            try openJournals[run.journal]?.synchronize()
             reportIfSlow()
         }
     }
 
     /// A journal's first write creates its file, so a missing file was removed unexpectedly.
-    private func file(of run: Run) throws(FileError) -> JournalFile {
-        guard let file = open[run.journal] else {
+    private func file(of run: ContiguousWrite) throws(FileError) -> JournalFile {
+        guard let file = openJournals[run.journal] else {
             throw FileError("write", directory.journalPath(run.journal), code: ENOENT)
         }
         return file
     }
 
     private func size(_ job: Int) -> Int {
-        if case .request(.write(_, _, let bytes, _)) = step[job] { bytes.count } else { 0 }
+        if case .request(.write(_, _, let bytes, _)) = currentJobs[job] { bytes.count } else { 0 }
     }
 
     /// Concatenates the jobs' frames for one system call. The copy is cheaper than a vectored write.
     private func bytes(of jobs: ArraySlice<Int>) -> [UInt8] {
-        if jobs.count == 1, case .request(.write(_, _, let bytes, _)) = step[jobs[jobs.startIndex]] { return bytes }
+        if jobs.count == 1, case .request(.write(_, _, let bytes, _)) = currentJobs[jobs[jobs.startIndex]] {
+            return bytes
+        }
         buffer.removeAll(keepingCapacity: true)
         for job in jobs {
-            if case .request(.write(_, _, let bytes, _)) = step[job] { buffer.append(contentsOf: bytes) }
+            if case .request(.write(_, _, let bytes, _)) = currentJobs[job] { buffer.append(contentsOf: bytes) }
         }
         return buffer
     }
 
-    private func runs() -> [Run] {
-        var runs: [Run] = []
+    private func contiguousWrites() -> [ContiguousWrite] {
+        var runs: [ContiguousWrite] = []
         // The index of each journal's last run, used once there are too many runs for a linear search.
         var lastRuns: [JournalID: Int] = [:]
-        for index in step.indices {
-            guard case .request(.write(let journal, let offset, let bytes, _)) = step[index] else { continue }
+        for index in currentJobs.indices {
+            guard case .request(.write(let journal, let offset, let bytes, _)) = currentJobs[index] else { continue }
             let end = offset + UInt64(bytes.count)
             let last =
                 lastRuns[journal] ?? runs.prefix(DiskThread.batchedSyncThreshold).lastIndex { $0.journal == journal }
             if let run = last, runs[run].end == offset {
                 runs[run].end = end
-                runs[run].jobs.append(index)
+                runs[run].jobIndices.append(index)
             } else {
                 if runs.count >= DiskThread.batchedSyncThreshold { lastRuns[journal] = runs.count }
-                runs.append(Run(journal: journal, start: offset, end: end, jobs: [index]))
+                runs.append(ContiguousWrite(journal: journal, start: offset, end: end, jobIndices: [index]))
             }
         }
         return runs
     }
 
     func writeWithGaps(_ bytes: [UInt8], to journal: JournalID, at offset: UInt64) throws(FileError) {
-        guard open[journal] != nil else { throw FileError("write", directory.journalPath(journal), code: ENOENT) }
+        guard openJournals[journal] != nil else {
+            throw FileError("write", directory.journalPath(journal), code: ENOENT)
+        }
         let (extents, end) = extents(of: bytes, in: journal, at: offset)
-        try withReserve { () throws(FileError) in try open[journal]?.write(extents, end: end) }
+        try withReserve { () throws(FileError) in try openJournals[journal]?.write(extents, end: end) }
         recordGrowth(journal, upTo: end)
     }
 
@@ -168,8 +175,9 @@ extension DiskThread {
     private func createFiles() throws(FileError) {
         var new = createdJournals
         var compacted: Set<JournalID>?
-        for job in step {
-            guard case .request(.write(let journal, 0, _, _)) = job, open[journal] == nil, !blocked.contains(journal)
+        for job in currentJobs {
+            guard case .request(.write(let journal, 0, _, _)) = job, openJournals[journal] == nil,
+                !journalsAwaitingSpace.contains(journal)
             else {
                 continue
             }
@@ -179,7 +187,7 @@ extension DiskThread {
                 new.insert(journal)
             } catch {
                 guard error.isDiskFull else { throw error }
-                blocked.insert(journal)
+                journalsAwaitingSpace.insert(journal)
             }
         }
         if new != createdJournals {
@@ -188,7 +196,7 @@ extension DiskThread {
             createdJournals = new
             reportIfSlow()
         }
-        if !blocked.isEmpty { postponeBlockedJobs() }
+        if !journalsAwaitingSpace.isEmpty { postponeBlockedJobs() }
     }
 
     private var journalsAwaitingGaps: Set<JournalID> {
@@ -204,49 +212,52 @@ extension DiskThread {
             guard link(directory.sparePath, path) == 0 else { throw FileError("link", path) }
             guard unlink(directory.sparePath) == 0 else { throw FileError("remove", directory.sparePath) }
             // Open it under its new name, so that errors name the journal.
-            made = JournalFile(OpenJournal(try OpenFile.waitingForDescriptor(path, .readWrite)), length: chunk)
+            made = JournalFile(
+                OpenJournal(try OpenFile.openWaitingForDescriptor(path, .readWrite)), length: zeroFillChunkSize)
             spare = .none
         } else {
-            made = JournalFile(OpenJournal(try OpenFile.waitingForDescriptor(path, .createNew)), length: 0)
+            made = JournalFile(OpenJournal(try OpenFile.openWaitingForDescriptor(path, .createNew)), length: 0)
             do throws(FileError) {
-                try withReserve { () throws(FileError) in _ = try made.grow(upTo: 1, chunk: isSmall ? 0 : chunk) }
+                try withReserve { () throws(FileError) in
+                    _ = try made.grow(upTo: 1, chunk: isSmall ? 0 : zeroFillChunkSize)
+                }
             } catch {
                 unlink(path)
                 throw error
             }
         }
-        open[journal] = made
+        openJournals[journal] = made
         files.set(journal, made.file)
         if let space = reportFreeSpace() { makeSpare(free: space.free.bytes) }
     }
 }
 
 /// The state of the spare file: a zero-filled file kept ready, so that creating a journal does not delay other syncs.
-enum Spare {
+enum SpareFileState {
     case none
-    case making
+    case creating
     case ready
 }
 
 extension DiskThread {
     /// Creates the spare file in the background, if there is none and there is plenty of free space.
     func makeSpare(free: UInt64) {
-        guard case .none = spare, free > Reserve.size + 8 * chunk else { return }
-        spare = .making
+        guard case .none = spare, free > DiskReserve.maximumSize + 8 * zeroFillChunkSize else { return }
+        spare = .creating
         let path = directory.sparePath
-        let chunk = chunk
-        helpers.background.begin { [self] in
+        let chunk = zeroFillChunkSize
+        helpers.background.enqueue { [self] in
             do throws(FileError) {
                 let spare = try OpenFile(path, .create)
                 try spare.truncate(to: 0)
                 var file = JournalFile(OpenJournal(spare), length: 0)
                 _ = try file.grow(upTo: chunk, chunk: chunk)
                 try file.synchronize()
-                enqueue(.spare(isReady: true))
+                enqueue(.spareFileFinished(isReady: true))
             } catch {
                 // The next check of free space retries. A real disk fault is reported by the journals' own writes.
                 unlink(path)
-                enqueue(.spare(isReady: false))
+                enqueue(.spareFileFinished(isReady: false))
             }
         }
     }

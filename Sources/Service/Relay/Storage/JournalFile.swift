@@ -6,10 +6,10 @@ internal import Primitives
 /// (`architecture.md`, 'Storage rules').
 struct JournalFile {
     /// The zero-fill size. It is small because an append may wait for the fill: 8 MiB took 80 ms at 100 MB/s (measured 2026-11).
-    static let chunk: UInt64 = 1 << 20
-    private static let block: UInt64 = 4096
+    static let zeroFillChunkSize: UInt64 = 1 << 20
+    private static let blockSize: UInt64 = 4096
     /// Writes of about this size or more skip zero-filling: writing every byte twice would cost more than syncing the metadata.
-    private static let largeWrite: UInt64 = 48 << 10
+    private static let largeWriteThreshold: UInt64 = 48 << 10
 
     let file: OpenJournal
     /// The offset up to which the file is zero-filled or written.
@@ -44,7 +44,7 @@ struct JournalFile {
         try synchronize()
     }
 
-    enum Room: Hashable { case enough, scarce }
+    enum SpaceAvailability: Hashable { case enough, scarce }
 
     func needsGrowth(upTo end: UInt64) -> Bool { end > length }
 
@@ -52,29 +52,33 @@ struct JournalFile {
     /// It does not sync, because zeros that are lost in a crash still read as zeros.
     ///
     /// - Parameter size: The size of the pending write. The next writes are assumed to be similar.
-    mutating func grow(upTo end: UInt64, chunk: UInt64, forWriteOf size: UInt64 = 0) throws(FileError) -> Room {
+    mutating func grow(upTo end: UInt64, chunk: UInt64, forWriteOf size: UInt64 = 0) throws(FileError)
+        -> SpaceAvailability
+    {
         guard end > length else { return .enough }
         // Grow a compacted journal in smaller steps: there may be thousands, and most get few further frames.
         let chunk = compactedEnd == 0 ? chunk : min(chunk, length - compactedEnd)
-        let wanted = max(length + chunk, JournalFile.rounded(end))
-        if size >= JournalFile.largeWrite, file.file.allocate(wanted - length, at: file.layout.position(of: length)) {
+        let wanted = max(length + chunk, JournalFile.roundedUpToBlock(end))
+        if size >= JournalFile.largeWriteThreshold,
+            file.file.allocate(wanted - length, at: file.layout.position(of: length))
+        {
             length = wanted
             return .enough
         }
         do throws(FileError) {
-            try zero(upTo: wanted)
+            try zeroFill(upTo: wanted)
             return .enough
         } catch {
             guard error.isDiskFull else { throw error }
-            try zero(upTo: JournalFile.rounded(end))
+            try zeroFill(upTo: JournalFile.roundedUpToBlock(end))
             return .scarce
         }
     }
 
-    private static func rounded(_ end: UInt64) -> UInt64 { (end + block - 1) / block * block }
+    private static func roundedUpToBlock(_ end: UInt64) -> UInt64 { (end + blockSize - 1) / blockSize * blockSize }
 
     /// Zero-fills the file up to `end`. Zeros mark the end of the log, so stale data is never read as a frame.
-    private mutating func zero(upTo end: UInt64) throws(FileError) {
+    private mutating func zeroFill(upTo end: UInt64) throws(FileError) {
         let from = length
         do throws(FileError) {
             var position = from

@@ -17,7 +17,7 @@ struct JournalRecovery {
         var ledger: Ledger
         /// Journals whose files were created here and not deleted since.
         var createdJournals: Set<JournalID> = []
-        var knownPeers: [Acquaintance] = []
+        var knownPeers: [KnownPeer] = []
         var journals: [(journal: JournalID, file: OpenJournal, length: UInt64)] = []
     }
 
@@ -71,14 +71,14 @@ struct JournalRecovery {
     {
         node.recover(
             journal: journal, promise: found.ledger.promises[journal],
-            isMarkedDamaged: found.ledger.damaged.contains(journal), at: Clock.now())
+            isMarkedDamaged: found.ledger.damagedJournals.contains(journal), at: Clock.now())
         guard hasFile else {
             if found.createdJournals.contains(journal), found.ledger.promises[journal] != nil {
-                try missing(journal, &found, into: &node)
+                try markMissingAsDamaged(journal, &found, into: &node)
             }
             let nothing = try scanJournal(
                 journal, length: 0, afterDamage: .stop, read: { _, _ in [] }, frame: { _ in })
-            _ = node.recovered(journal: journal, scan: nothing) { _ in }
+            _ = node.finishRecovery(journal: journal, scan: nothing) { _ in }
             return
         }
         let stored = try OpenFile(directory.journalPath(journal), .readWrite)
@@ -89,7 +89,7 @@ struct JournalRecovery {
         func read(_ frame: (ScannedFrame) -> Void) throws -> ScanResult {
             try scanJournal(
                 journal, length: length, afterDamage: .resynchronize,
-                read: { offset, count in try file.readAround(at: offset, count: count) }, frame: frame)
+                read: { offset, count in try file.readToleratingBadBlocks(at: offset, count: count) }, frame: frame)
         }
         var scan = try read { node.recover(frame: $0, of: journal) }
         scan.require(end: file.layout.tail)
@@ -97,17 +97,17 @@ struct JournalRecovery {
             throw DataDirectoryError(
                 "\(directory.journalPath(journal)) contains "
                     + "\(scan.damage?.description ?? ""); start that version again",
-                isConfiguration: true)
+                isConfigurationError: true)
         }
-        let repair = try node.recovered(journal: journal, scan: scan) { _ = try read($0) }
+        let repair = try node.finishRecovery(journal: journal, scan: scan) { _ = try read($0) }
         if case .cut(let end, let isMarked) = repair {
-            if isMarked, found.ledger.damaged.insert(journal).inserted {
+            if isMarked, found.ledger.damagedJournals.insert(journal).inserted {
                 // A full disk must not keep a node from draining.
-                var reserve = Reserve(path: directory.reservePath, total: 0)
+                var reserve = DiskReserve(path: directory.reservePath, total: 0)
                 try reserve.spend { () throws(FileError) in try directory.store(found.ledger) }
             }
-            if scan.framesAfterDamage { try saveTruncated(journal, file, end..<scan.lastEnd) }
-            var reserve = Reserve(path: directory.reservePath, total: 0)
+            if scan.hasFramesAfterDamage { try saveTruncated(journal, file, end..<scan.lastIntactFrameEnd) }
+            var reserve = DiskReserve(path: directory.reservePath, total: 0)
             file = try reserve.spend { () throws(FileError) in try file.truncated(journal, to: end, in: directory) }
             length = end
         }
@@ -115,14 +115,15 @@ struct JournalRecovery {
     }
 
     /// Marks a journal whose file has disappeared as damaged, because this node may have acknowledged frames in it.
-    private func missing(_ journal: JournalID, _ found: inout RecoveredState, into node: inout Node) throws {
+    private func markMissingAsDamaged(_ journal: JournalID, _ found: inout RecoveredState, into node: inout Node) throws
+    {
         warn(
             "\(directory.journalPath(journal)) is missing: the journal counts as "
                 + "damaged until it is copied from another node")
         node.recover(
             journal: journal, promise: found.ledger.promises[journal], isMarkedDamaged: true, at: Clock.now())
-        guard found.ledger.damaged.insert(journal).inserted else { return }
-        var reserve = Reserve(path: directory.reservePath, total: 0)
+        guard found.ledger.damagedJournals.insert(journal).inserted else { return }
+        var reserve = DiskReserve(path: directory.reservePath, total: 0)
         try reserve.spend { () throws(FileError) in try directory.store(found.ledger) }
     }
 
@@ -133,9 +134,10 @@ struct JournalRecovery {
         do throws(FileError) {
             let copy = try OpenFile(path, .create)
             try copy.truncate(to: 0)
-            for part in file.layout.stored(range).map(\.range) {
+            for part in file.layout.storedExtents(range).map(\.range) {
                 for offset in stride(from: part.lowerBound, to: part.upperBound, by: 1 << 20) {
-                    let bytes = try file.readAround(at: offset, count: Int(min(1 << 20, part.upperBound - offset)))
+                    let bytes = try file.readToleratingBadBlocks(
+                        at: offset, count: Int(min(1 << 20, part.upperBound - offset)))
                     try copy.write(bytes[...], at: offset)
                 }
             }

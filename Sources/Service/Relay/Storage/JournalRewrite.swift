@@ -17,7 +17,8 @@ struct JournalRewrite: Sendable {
         _ journal: JournalID, from source: OpenJournal, at path: String, layout: JournalLayout, gaps: [Gap]
     ) throws(FileError) {
         self.source = source
-        target = OpenJournal(try OpenFile.waitingForDescriptor(path + JournalRewrite.suffix, .create), layout: layout)
+        target = OpenJournal(
+            try OpenFile.openWaitingForDescriptor(path + JournalRewrite.suffix, .create), layout: layout)
         do throws(FileError) {
             try target.file.truncate(to: 0)
             for position in layout.tablePositions {
@@ -59,7 +60,7 @@ struct JournalRewrite: Sendable {
             guard rename(target.path, source.path) == 0 else { throw FileError("rename", target.path) }
             try synchronizeDirectory(directory.journalsPath)
             // Reopen the file under its final name, so that errors name the journal.
-            return OpenJournal(try OpenFile.waitingForDescriptor(source.path, .readWrite), layout: target.layout)
+            return OpenJournal(try OpenFile.openWaitingForDescriptor(source.path, .readWrite), layout: target.layout)
         } catch {
             throw error.isDiskFull ? FileError("replace (the disk is full)", source.path, code: EIO) : error
         }

@@ -21,7 +21,7 @@ struct LastStart {
         let lines = String(decoding: try readFile("\(directory)/\(Self.name)") ?? [], as: UTF8.self).split(bytes: "\n")
         self.directory = directory
         exists = !lines.isEmpty
-        // Read as signed, so that a damaged number cannot overflow in `storeNext`.
+        // Read as signed, so that a damaged number cannot overflow in `storeNextIncarnation`.
         incarnation = UInt64(clamping: lines.first.flatMap { Int64($0) } ?? 0)
         if let flag = lines.dropFirst().first?.removing(prefix: "\(incarnation) ") {
             mayFinalizeItself = flag == "1"
@@ -49,7 +49,7 @@ struct LastStart {
     }
 
     /// Records the start of this process, and returns its incarnation.
-    func storeNext() throws(FileError) -> UInt64 {
+    func storeNextIncarnation() throws(FileError) -> UInt64 {
         let next = max(incarnation + 1, UInt64(max(0, Clock.wall().milliseconds)))
         let bytes = Array("\(next)\n\(next) \(mayFinalizeItself ? 1 : 0)\n".utf8)
         do {

@@ -13,25 +13,25 @@ struct Ledger: Hashable, Sendable {
     /// Retired journals, with every disk that ever held a copy.
     var tombstones: [JournalID: Set<ReplicaID>] = [:]
     /// Journals whose local copy may have lost acknowledged frames (`protocol.md`, 'Damaged copy').
-    var damaged: Set<JournalID> = []
+    var damagedJournals: Set<JournalID> = []
 
     var encoded: [UInt8] {
         var writer = ByteWriter(reserving: 64 * (promises.count + tombstones.count) + 16)
-        writer.writeVariable(UInt64(promises.count))
+        writer.writeVarint(UInt64(promises.count))
         for (journal, promise) in promises.sorted(by: { $0.key < $1.key }) {
             writer.write(journal.ulid)
             writer.write(promise.epoch)
             writer.write(promise.owner)
             writer.write(UInt64(max(0, promise.lease.nanoseconds)))
         }
-        writer.writeVariable(UInt64(tombstones.count))
+        writer.writeVarint(UInt64(tombstones.count))
         for (journal, disks) in tombstones.sorted(by: { $0.key < $1.key }) {
             writer.write(journal.ulid)
-            writer.writeVariable(UInt64(disks.count))
+            writer.writeVarint(UInt64(disks.count))
             for disk in disks.sorted() { writer.write(disk) }
         }
-        writer.writeVariable(UInt64(damaged.count))
-        for journal in damaged.sorted() { writer.write(journal.ulid) }
+        writer.writeVarint(UInt64(damagedJournals.count))
+        for journal in damagedJournals.sorted() { writer.write(journal.ulid) }
         return Checksummed.wrap(writer.bytes, magic: Ledger.magic)
     }
 
@@ -41,7 +41,7 @@ struct Ledger: Hashable, Sendable {
     init?(_ bytes: [UInt8]) {
         guard var reader = Checksummed.open(bytes, magic: Ledger.magic) else { return nil }
         do throws(MalformedBytes) {
-            for _ in 0..<(try reader.readVariable()) {
+            for _ in 0..<(try reader.readVarint()) {
                 let journal = JournalID(try reader.readULID())
                 let epoch: UInt64 = try reader.read()
                 let owner = try reader.readReplica()
@@ -49,13 +49,13 @@ struct Ledger: Hashable, Sendable {
                 promises[journal] = Promise(
                     epoch: epoch, owner: owner, lease: .nanoseconds(Int64(clamping: lease)))
             }
-            for _ in 0..<(try reader.readVariable()) {
+            for _ in 0..<(try reader.readVarint()) {
                 let journal = JournalID(try reader.readULID())
                 var disks: Set<ReplicaID> = []
-                for _ in 0..<(try reader.readVariable()) { disks.insert(try reader.readReplica()) }
+                for _ in 0..<(try reader.readVarint()) { disks.insert(try reader.readReplica()) }
                 tombstones[journal] = disks
             }
-            for _ in 0..<(try reader.readVariable()) { damaged.insert(JournalID(try reader.readULID())) }
+            for _ in 0..<(try reader.readVarint()) { damagedJournals.insert(JournalID(try reader.readULID())) }
             guard reader.isAtEnd else { return nil }
         } catch {
             return nil
@@ -64,7 +64,7 @@ struct Ledger: Hashable, Sendable {
 }
 
 /// A peer that this node has been in contact with, and its last known address.
-struct Acquaintance: Hashable, Sendable {
+struct KnownPeer: Hashable, Sendable {
     var replica: ReplicaID
     var address: String
     /// The incarnation in the peer's last `Hello`; 0 if unknown.
@@ -78,9 +78,9 @@ struct Acquaintance: Hashable, Sendable {
         self.incarnation = incarnation
     }
 
-    static func encode(_ all: [Acquaintance]) -> [UInt8] {
+    static func encode(_ all: [KnownPeer]) -> [UInt8] {
         var writer = ByteWriter()
-        writer.writeVariable(UInt64(all.count))
+        writer.writeVarint(UInt64(all.count))
         for one in all {
             writer.write(one.replica)
             writer.writeString(one.address)
@@ -91,13 +91,13 @@ struct Acquaintance: Hashable, Sendable {
     }
 
     /// Nil if the bytes are damaged.
-    static func decode(_ bytes: [UInt8]) -> [Acquaintance]? {
+    static func decode(_ bytes: [UInt8]) -> [KnownPeer]? {
         guard var reader = Checksummed.open(bytes, magic: magic) else { return nil }
-        var all: [Acquaintance] = []
+        var all: [KnownPeer] = []
         do throws(MalformedBytes) {
-            for _ in 0..<(try reader.readVariable()) {
+            for _ in 0..<(try reader.readVarint()) {
                 let replica = try reader.readReplica()
-                all.append(Acquaintance(replica, address: try reader.readText()))
+                all.append(KnownPeer(replica, address: try reader.readText()))
             }
             if !reader.isAtEnd { for index in all.indices { all[index].incarnation = try reader.read() } }
         } catch {

@@ -14,7 +14,7 @@ package final class OpenJournal: Sendable {
 
     package convenience init(_ journal: JournalID, _ file: OpenFile) throws(FileError) {
         let layout = try JournalLayout(of: journal, size: try file.size) { (position, count) throws(FileError) in
-            try file.readAround(at: position, count: count)
+            try file.readToleratingBadBlocks(at: position, count: count)
         }
         self.init(file, layout: layout)
     }
@@ -28,29 +28,31 @@ package final class OpenJournal: Sendable {
 
     /// Reads up to `count` bytes; fewer at the end of the file. Ranges that compaction has dropped read as zeros.
     package func read(at offset: UInt64, count: Int) throws(FileError) -> [UInt8] {
-        try gather(offset, count) { (position, count) throws(FileError) in try file.read(at: position, count: count) }
+        try readAcrossExtents(offset, count) { (position, count) throws(FileError) in
+            try file.read(at: position, count: count)
+        }
     }
 
-    /// Like `read`, but unreadable blocks appear as damaged data instead of an error (`OpenFile.readAround`).
-    package func readAround(at offset: UInt64, count: Int) throws(FileError) -> [UInt8] {
-        try gather(offset, count) { (position, count) throws(FileError) in
-            try file.readAround(at: position, count: count)
+    /// Like `read`, but unreadable blocks appear as damaged data instead of an error (`OpenFile.readToleratingBadBlocks`).
+    package func readToleratingBadBlocks(at offset: UInt64, count: Int) throws(FileError) -> [UInt8] {
+        try readAcrossExtents(offset, count) { (position, count) throws(FileError) in
+            try file.readToleratingBadBlocks(at: position, count: count)
         }
     }
 
     /// Whether the file still has all of these bytes, which compaction might have dropped.
-    func stores(_ offset: UInt64, count: Int) -> Bool {
+    func containsBytes(_ offset: UInt64, count: Int) -> Bool {
         offset >= layout.tail
-            || layout.stored(offset..<offset + UInt64(count)).reduce(0) { $0 + $1.range.count } == count
+            || layout.storedExtents(offset..<offset + UInt64(count)).reduce(0) { $0 + $1.range.count } == count
     }
 
-    private func gather(
+    private func readAcrossExtents(
         _ offset: UInt64, _ count: Int, _ read: (UInt64, Int) throws(FileError) -> [UInt8]
     ) throws(FileError) -> [UInt8] {
         guard offset < layout.tail else { return try read(layout.position(of: offset), count) }
         var bytes: [UInt8] = []
         bytes.reserveCapacity(count)
-        for extent in layout.stored(offset..<offset + UInt64(count)) {
+        for extent in layout.storedExtents(offset..<offset + UInt64(count)) {
             pad(&bytes, to: Int(extent.range.lowerBound - offset))
             let part = try read(extent.position, extent.range.count)
             bytes.append(contentsOf: part)

@@ -47,7 +47,7 @@ extension Unsubscriptions {
                 else { continue }
                 erased.append(entry)
                 entry.collection = ErasedUnsubscriptions.collection
-                entry.key = ErasedUnsubscriptions.key(of: subject, hashKey: erasures.currentKey)
+                entry.key = ErasedUnsubscriptions.key(of: subject, hashKey: erasures.currentHashKey)
                 hashed.append(entry)
             }
             guard !erased.isEmpty else { continue }
@@ -58,10 +58,10 @@ extension Unsubscriptions {
     }
 
     /// Restores the plain entries of erased addresses that a client has submitted again, so that listings show their unsubscribes.
-    package func reveal(_ addresses: [String], user: String, list: String) async throws(DatabaseError) {
+    package func restorePlainEntries(_ addresses: [String], user: String, list: String) async throws(DatabaseError) {
         let entries = try await store.read { file throws(DatabaseError) -> [StoreEntry] in
             var subjects: [Unsubscription] = []
-            for list in [list, MailingList.all] {
+            for list in [list, MailingList.wildcardName] {
                 let prefix = Unsubscription(user: user, list: list, address: "").listKey
                 guard try !ErasedUnsubscriptions.hashKeys(ofList: prefix, in: file).isEmpty else { continue }
                 subjects += addresses.map { Unsubscription(user: user, list: list, address: $0) }

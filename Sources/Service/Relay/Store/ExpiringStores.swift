@@ -37,7 +37,7 @@ final class ExpiringStores {
 
     /// Deletes a batch of expired entries on this node only. Returns whether more may remain.
     private static func deleteExpired(from store: Store) async -> Bool {
-        guard let now = Clock.agreedWall(grace: WallTime.gracePeriod) else { return false }
+        guard let now = Clock.agreedWall(grace: WallTime.expiryGracePeriod) else { return false }
         let collections = Array(store.status.counts.keys)
         let result = await store.read { file throws(DatabaseError) in
             for name in collections

@@ -15,7 +15,7 @@ package struct OptOut: Hashable, Sendable {
         /// Recorded before cluster version 3.
         case unknown
 
-        package static let expectation = "expected one of " + allCases.map(\.rawValue).joined(separator: ", ")
+        package static let expectedValuesMessage = "expected one of " + allCases.map(\.rawValue).joined(separator: ", ")
 
         fileprivate var rank: Int { self == .neverSubscribed ? 0 : self == .complaint ? 2 : 1 }
     }
@@ -39,5 +39,5 @@ package struct OptOut: Hashable, Sendable {
         self.init(origin ?? .unknown, at: time)
     }
 
-    func stored(withOrigin: Bool) -> [UInt8] { Array((at.rfc3339 + (withOrigin ? "\t" + origin.rawValue : "")).utf8) }
+    func encoded(withOrigin: Bool) -> [UInt8] { Array((at.rfc3339 + (withOrigin ? "\t" + origin.rawValue : "")).utf8) }
 }

@@ -7,25 +7,25 @@ final class PeerLookups {
     private static let typeByte: UInt8 = 2
     /// The number of maximum-length keys that fit into one request.
     private static let keysPerRequest = 400
-    private static let longestKey = StoreEntry.maximumKey + 32
+    private static let maximumKeyLength = StoreEntry.maximumKeySize + 32
     private static let timeout = Duration.seconds(1)
-    private static let retry = Duration.milliseconds(100)
+    private static let retryInterval = Duration.milliseconds(100)
 
     private unowned let host: NodeHost
     /// The last peer that was up to date. It is asked first, so that a stalled peer does not delay every lookup.
-    private var preferred: ReplicaID?
+    private var preferredPeer: ReplicaID?
 
     init(_ host: NodeHost) { self.host = host }
 
     /// Retries until a peer responds or this node has caught up. Gives up if no majority of the nodes is live.
     func find(_ keys: [String], while isBehind: () -> Bool) async -> [StoreEntry] {
         let host = host
-        var (rest, found) = (keys.filter { $0.utf8.count <= PeerLookups.longestKey }[...], [StoreEntry]())
+        var (rest, found) = (keys.filter { $0.utf8.count <= PeerLookups.maximumKeyLength }[...], [StoreEntry]())
         while !rest.isEmpty, isBehind(), host.hasLiveMajority {
             if let entries = await ask(Array(rest.prefix(PeerLookups.keysPerRequest))) {
                 found += entries
                 rest = rest.dropFirst(PeerLookups.keysPerRequest)
-            } else if await !host.pause(PeerLookups.retry) {
+            } else if await !host.pause(PeerLookups.retryInterval) {
                 break
             }
         }
@@ -39,7 +39,7 @@ final class PeerLookups {
         for key in keys { request.writeString(key) }
         var found: [StoreEntry]?
         let live = host.livePeers
-        for peer in live.filter({ $0 == preferred }) + live.filter({ $0 != preferred }) {
+        for peer in live.filter({ $0 == preferredPeer }) + live.filter({ $0 != preferredPeer }) {
             // Older releases respond with an error.
             guard let response = await host.peerRequests.ask(peer, request.bytes, timeout: PeerLookups.timeout),
                 response.first == PeerLookups.typeByte, response.count >= 2,
@@ -47,7 +47,7 @@ final class PeerLookups {
             else { continue }
             found = (found ?? []) + entries
             if response[1] == 1 {
-                preferred = peer
+                preferredPeer = peer
                 break
             }
         }

@@ -11,23 +11,23 @@ extension MatchedReport {
     /// Why the report unsubscribes the recipient from all lists of the sender; nil if it does not. Unlike a suppression, the
     /// unsubscribe never expires, and does not affect mail that belongs to no list.
     var optOut: OptOut.Origin? {
-        guard isCertain else { return nil }
+        guard isRecipientVerified else { return nil }
         if record.kind == .unsubscribed || record.cause == .earlierUnsubscribe { return .recipient }
-        return (record.kind == .complained || record.cause == .earlierComplaint) && hasList ? .complaint : nil
+        return (record.kind == .complained || record.cause == .earlierComplaint) && isListMail ? .complaint : nil
     }
 }
 
 extension NodeHost {
     /// Passes a report to the node. Thread-safe.
     func applyFeedback(_ event: FeedbackEvent) {
-        guard event.cause?.isRemembered == true, !event.endsListMail else {
+        guard event.cause?.isProviderSuppression == true, !event.isRecordedAsUnsubscribe else {
             return loop.post { _ in self.feed(.feedback(event)) }
         }
         loop.spawn { [self] _ in
             // If the provider remembers a complaint about list mail, other mail must stay possible.
             var event = event
-            event.endsListMail =
-                await consent(of: event.recipient, toList: MailingList.all, user: event.user) == .complained
+            event.isRecordedAsUnsubscribe =
+                await consent(of: event.recipient, toList: MailingList.wildcardName, user: event.user) == .complained
             feed(.feedback(event))
         }
     }
@@ -37,7 +37,8 @@ extension NodeHost {
         var subjects: [Unsubscription: OptOut] = [:]
         for report in reports {
             guard let origin = report.optOut else { continue }
-            let subject = Unsubscription(user: report.user, list: MailingList.all, address: report.subject.address)
+            let subject = Unsubscription(
+                user: report.user, list: MailingList.wildcardName, address: report.subject.address)
             subjects[subject] = OptOut(origin, at: Clock.wall()).merged(subjects[subject])
         }
         guard !subjects.isEmpty else { return nil }

@@ -44,7 +44,7 @@ final class RequestClaimHost: PeerLiveness {
             try file.entries([message.name], in: StoredResponse.collection).filter { $0.isVisible(at: Clock.wall()) }
         }
         // The error can be dropped here, because the store logs it and `baton status` reports it.
-        return RequestClaimVote(isGranted: isGranted, stored: try? stored?.get().first).encoded
+        return RequestClaimVote(isGranted: isGranted, storedResponse: try? stored?.get().first).encoded
     }
 
     private func perform(_ actions: [RequestClaims.Action]) {
@@ -56,7 +56,7 @@ final class RequestClaimHost: PeerLiveness {
             case .requestVote(let message, let voter):
                 host.loop.spawnLocal {
                     let response = await host.peerRequests.ask(voter, message.encoded, timeout: timeout)
-                    self.perform(self.requestClaims.count(response.map(RequestClaimVote.init), on: message))
+                    self.perform(self.requestClaims.recordVote(response.map(RequestClaimVote.init), on: message))
                 }
             case .sendRelease(let message, let voter):
                 host.loop.spawnLocal { _ = await host.peerRequests.ask(voter, message.encoded, timeout: timeout) }

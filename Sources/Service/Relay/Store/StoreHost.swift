@@ -40,36 +40,39 @@ final class StoreHost {
         host.loop.spawnLocal {
             repeat {
                 await store.tick(peers: host.peerNames)
-                keys.review(
+                keys.loadOrCreateKeys(
                     needsKey: host.eventSettings.withLock { $0.isTrackingOn }, isStoreBehind: self.suppressions.isBehind
                 )
             } while await host.pause(StoreHost.tickInterval)
         }
         suppressions.isBehind = !host.hasLiveMajority
         host.loop.spawnLocal {
-            while await host.pause(StoreHost.tickInterval) { await self.reviewLag() }
+            while await host.pause(StoreHost.tickInterval) { await self.updateIsBehind() }
         }
     }
 
     /// Whether this node has every change from its live peers, and these peers form a majority together with this node.
-    var isCurrent: Bool { store.status.caughtUp.isSuperset(of: host.livePeers.map(\.node)) && host.hasLiveMajority }
+    var isCurrent: Bool {
+        store.status.caughtUpPeers.isSuperset(of: host.livePeers.map(\.node)) && host.hasLiveMajority
+    }
 
     /// Fetches every change that any node has confirmed so far. Returns false if that fails; the store logs its own failures.
     func catchUp() async -> Bool {
         guard host.hasLiveMajority else { return false }
         // Tell the store about newly discovered peers first, or it would compute too small a majority.
-        if !store.status.caughtUp.isSuperset(of: host.peerNames) { await store.tick(peers: host.peerNames) }
+        if !store.status.caughtUpPeers.isSuperset(of: host.peerNames) { await store.tick(peers: host.peerNames) }
         guard case .success(true) = await store.catchUp(within: StoreHost.catchUpTimeout) else { return false }
         return true
     }
 
     /// Updates `suppressions.isBehind`: true after start-up, a lost majority or a replication backlog, until the store catches up.
-    private func reviewLag() async {
+    private func updateIsBehind() async {
         let status = store.status
         let hasBacklog = host.livePeers.contains { status.backlog[$0.node] != nil }
         if hasBacklog || !host.hasLiveMajority { return suppressions.isBehind = true }
         // Also require that every live peer's log was read once, because new, empty nodes can form a majority by themselves.
-        guard suppressions.isBehind, await catchUp(), store.status.unread.isDisjoint(with: host.livePeers.map(\.node))
+        guard suppressions.isBehind, await catchUp(),
+            store.status.peersInInitialSync.isDisjoint(with: host.livePeers.map(\.node))
         else { return }
         // Post this to the loop, so that the keys of the fetched entries reach the node's Bloom filter first.
         host.loop.post { [weak host] _ in host?.store?.suppressions.isBehind = false }
@@ -81,7 +84,7 @@ final class StoreHost {
         status.suppressions = max(status.suppressions, stored.counts[SuppressionStore.collection] ?? 0)
         let live = Set(status.peers.filter { $0.isAlive || $0.isConnected }.map(\.replica.node))
             .intersection(host.peerNames)
-        status.isStoreCurrent = live.isSubset(of: stored.caughtUp) && stored.readFailure == nil
+        status.isStoreCurrent = live.isSubset(of: stored.caughtUpPeers) && stored.readFailure == nil
         if let backlog = stored.backlog.filter({ live.contains($0.key) }).values.max() {
             status.problems.append(
                 Problem(
@@ -99,7 +102,7 @@ final class StoreHost {
                 : "this node cannot check the suppression list, and sends mail to addresses on it"
             status.problems.append(.storeFailed(failure, effect: effect))
         }
-        status.problems += stored.damaged.map(Problem.storeDamaged)
+        status.problems += stored.damagedFiles.map(Problem.storeDamaged)
     }
 }
 
@@ -109,7 +112,7 @@ extension NodeHost {
         if store == nil, withNode({ $0.mayWrite(StoreChannel.store.version) }) {
             store = StoreHost(self)
             store?.start(isNew: isNew)
-            eventHost = mail.map { EventHost(self, erasures: $0.erasures) }
+            eventHost = historyFollower.map { EventHost(self, erasures: $0.erasures) }
             eventHost?.start()
         }
         if expiringStores == nil, withNode({ $0.mayWrite(StoreChannel.audit.version) }) {

@@ -20,7 +20,7 @@ final class StoreLink {
     let store: Store
     private unowned let host: NodeHost
     /// The peers whose logs this process has read to the end at least once.
-    private var fetched: Set<String> = []
+    private var fullyFetchedPeers: Set<String> = []
 
     /// - Parameter failureEvent: The event under which failures are logged.
     init(
@@ -33,18 +33,19 @@ final class StoreLink {
             now: { Clock.now() },
             send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: channel, to: name) }
             },
-            changed: changed, failed: { log.log(failureEvent, .error, [.init("reason", $0)]) })
-        store = Store(directory: "\(host.dataPath)/\(channel)", peers: host.peerNames, overwrites: true, environment)
+            onChange: changed, onFailure: { log.log(failureEvent, .error, [.init("reason", $0)]) })
+        store = Store(
+            directory: "\(host.dataPath)/\(channel)", peers: host.peerNames, usesSecureDelete: true, environment)
         host.stores.withLock { [store] in $0[channel] = store }
     }
 
     func tick() async {
         await store.tick(peers: host.peerNames)
-        fetched.formUnion(store.status.caughtUp)
+        fullyFetchedPeers.formUnion(store.status.caughtUpPeers)
     }
 
     /// Whether this process has read the log of each live peer to its end at least once.
-    var hasFetchedAll: Bool { fetched.isSuperset(of: host.livePeers.map(\.node)) }
+    var hasFetchedAll: Bool { fullyFetchedPeers.isSuperset(of: host.livePeers.map(\.node)) }
 
     /// Adds the store's state to `status`. A busy store counts as current if it has caught up once and has no backlog.
     ///
@@ -54,7 +55,7 @@ final class StoreLink {
         if !hasFetchedAll || host.livePeers.contains(where: { stored.backlog[$0.node] != nil }) {
             status.isStoreCurrent = false
         }
-        status.problems += stored.damaged.map(Problem.storeDamaged)
+        status.problems += stored.damagedFiles.map(Problem.storeDamaged)
         guard let failure = stored.readFailure ?? stored.writeFailure ?? otherFailure else { return }
         status.problems.append(.storeFailed(failure, effect: effect))
     }

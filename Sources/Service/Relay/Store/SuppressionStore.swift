@@ -13,10 +13,10 @@ package final class SuppressionStore: @unchecked Sendable {
     /// The collections that the node checks recipients against, each with the prefix of its record keys.
     private static let prefixes = [collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix]
     /// The maximum number of keys or records that one turn of the loop handles.
-    private static let batch = 2000
+    private static let batchSize = 2000
     /// The maximum number of automatic changes that wait in memory while the store cannot be written.
     private static let maximumPending = 10_000
-    private static let retry = Duration.seconds(2)
+    private static let retryInterval = Duration.seconds(2)
 
     private let store: Store
     private unowned let host: NodeHost
@@ -24,7 +24,7 @@ package final class SuppressionStore: @unchecked Sendable {
     private let replica: ReplicaID
     private var pending: [SuppressionChange] = []
     private var isWriting = false
-    private var moveFailure: DatabaseError?
+    private var migrationFailure: DatabaseError?
     private let peers: PeerLookups
     /// Whether the store may lack confirmed changes, so that lookups must ask other nodes too.
     var isBehind = false {
@@ -41,7 +41,7 @@ package final class SuppressionStore: @unchecked Sendable {
 
     func start(isNew: Bool) {
         host.feed(.suppressions(.storeOpened))
-        moveRecords()
+        migrateRecords()
         // A new store has no keys to load, and reading it would make every recipient wait for the syncs that create its file.
         guard !isNew else { return host.feed(.suppressions(.keysLoaded)) }
         let host = host
@@ -65,13 +65,13 @@ package final class SuppressionStore: @unchecked Sendable {
         var next: String? = ""
         while let after = next, !host.isStopped {
             let result = await store.read { file throws(DatabaseError) -> ([KeyFilter.Hash], String?) in
-                let keys = try file.keys(in: collection, after: after, limit: SuppressionStore.batch)
+                let keys = try file.keys(in: collection, after: after, limit: SuppressionStore.batchSize)
                 return (keys.compactMap { SuppressionStore.filterHash(of: $0, in: collection) }, keys.last)
             }
             if case .success(let (hashes, last)) = result {
                 host.feed(.suppressions(.keys(hashes)))
                 next = last
-            } else if await !host.pause(SuppressionStore.retry) {
+            } else if await !host.pause(SuppressionStore.retryInterval) {
                 return
             }
         }
@@ -81,12 +81,12 @@ package final class SuppressionStore: @unchecked Sendable {
 
     /// Copies suppressions from the cluster records to the store, and then drops the records. The first pass precedes every other
     /// operation on the store. Later passes move records that a node wrote before it learned of cluster version 2.
-    private func moveRecords() {
+    private func migrateRecords() {
         let host = host
         let records = host.withNode { $0.suppressionRecords() }
-        guard !records.isEmpty else { return moveRecords(after: StoreHost.tickInterval) }
+        guard !records.isEmpty else { return migrateRecords(after: StoreHost.tickInterval) }
         merge(records) { [self] in
-            guard moveFailure == nil else { return moveRecords(after: SuppressionStore.retry) }
+            guard migrationFailure == nil else { return migrateRecords(after: SuppressionStore.retryInterval) }
             loop.spawnLocal { await self.drop(records, in: host) }
         }
     }
@@ -104,25 +104,25 @@ package final class SuppressionStore: @unchecked Sendable {
             records.map { StoreEntry($0.key, $0.value, $0.expiry, time: $0.version.wall) }
         } done: { [self] failure in
             loop.post { [self] _ in
-                moveFailure = failure
+                migrationFailure = failure
                 next()
             }
         }
     }
 
-    private func moveRecords(after delay: Duration) {
+    private func migrateRecords(after delay: Duration) {
         loop.timer(at: Clock.instant() + delay) { [weak self, weak host] in
-            if host?.isStopped == false { self?.moveRecords() }
+            if host?.isStopped == false { self?.migrateRecords() }
         }
     }
 
     private func drop(_ records: [ClusterRecord], in host: NodeHost) async {
-        for start in stride(from: 0, to: records.count, by: SuppressionStore.batch) {
-            host.feed(.suppressions(.moved(Array(records[start...].prefix(SuppressionStore.batch)))))
+        for start in stride(from: 0, to: records.count, by: SuppressionStore.batchSize) {
+            host.feed(.suppressions(.moved(Array(records[start...].prefix(SuppressionStore.batchSize)))))
             guard await host.pause(.zero) else { return }
         }
         host.log("suppressions-moved", .info, [.init("records", String(records.count))])
-        moveRecords(after: StoreHost.tickInterval)
+        migrateRecords(after: StoreHost.tickInterval)
     }
 
     // MARK: For the node
@@ -183,7 +183,7 @@ package final class SuppressionStore: @unchecked Sendable {
             loop.post { [self] _ in
                 guard !host.isStopped else { return }
                 guard case .success(let logEvents) = result else {
-                    loop.spawnLocal { if await host.pause(SuppressionStore.retry) { self.writePending() } }
+                    loop.spawnLocal { if await host.pause(SuppressionStore.retryInterval) { self.writePending() } }
                     return
                 }
                 for logEvent in logEvents { host.publish(logEvent) }
@@ -223,31 +223,34 @@ package final class SuppressionStore: @unchecked Sendable {
     // MARK: For the admin API
 
     package func find(_ keys: [String], at now: WallTime) async -> Result<[ClusterRecord], DatabaseError> {
-        await ifComplete(records(keys)).map { $0.filter { $0.isVisible(at: now) } }
+        await unlessMigrationFailed(records(keys)).map { $0.filter { $0.isVisible(at: now) } }
     }
 
     /// The next page of entries in force, ordered by lowercase address. A page may be empty even if `next` is not nil.
     package func scan(
         after: String, containing part: String, at now: WallTime
     ) async -> Result<(records: [ClusterRecord], next: String?), DatabaseError> {
-        await ifComplete(
+        await unlessMigrationFailed(
             store.read { [self] file throws(DatabaseError) -> (records: [ClusterRecord], next: String?) in
                 let found = try file.scan(
-                    SuppressionStore.collection, after: after, containing: part, limit: SuppressionStore.batch, at: now)
+                    SuppressionStore.collection, after: after, containing: part, limit: SuppressionStore.batchSize,
+                    at: now)
                 return (found.entries.map(record), found.next)
             })
     }
 
     /// The entries in force that have an expiry and contain the user's name. This includes every entry that the user's mail caused.
     /// The scan runs in batches, so that it does not delay recipient lookups.
-    package func expiring(mentioning user: String, at now: WallTime) async -> Result<[ClusterRecord], DatabaseError> {
+    package func expiringRecords(mentioning user: String, at now: WallTime) async -> Result<
+        [ClusterRecord], DatabaseError
+    > {
         var records: [ClusterRecord] = []
         var next: StoreFile.ExpiryCursor? = .init(after: now)
         while let cursor = next {
             let step = await store.read { file throws(DatabaseError) in
                 try file.scanExpiring(
                     SuppressionStore.collection, after: cursor, containing: Array(user.utf8),
-                    limit: SuppressionStore.batch)
+                    limit: SuppressionStore.batchSize)
             }
             switch step {
             case .failure(let error): return .failure(error)
@@ -256,17 +259,17 @@ package final class SuppressionStore: @unchecked Sendable {
                 next = found.next
             }
         }
-        return await ifComplete(.success(records))
+        return await unlessMigrationFailed(.success(records))
     }
 
     package func count(at now: WallTime) async -> Result<Int, DatabaseError> {
-        await ifComplete(
+        await unlessMigrationFailed(
             store.read { file throws(DatabaseError) in try file.counts(at: now)[SuppressionStore.collection] ?? 0 })
     }
 
     package func write(_ writes: [RecordWrite], by: String) async -> Result<RecordOutcome, DatabaseError> {
         let entries = writes.map { StoreEntry($0.key, $0.value, $0.expiry) }
-        let result = await store.write(entries, within: RelayHandle.timeout)
+        let result = await store.write(entries, within: RelayHandle.majorityWriteTimeout)
         if case .success = result, let logEvent = LogEvent(suppressionsIn: writes, by: by) {
             await loop.perform { [self] in host.publish(logEvent) }
         }
@@ -274,8 +277,10 @@ package final class SuppressionStore: @unchecked Sendable {
     }
 
     /// Fails the result while the migration is failing, because the store then has only part of the list.
-    private func ifComplete<Value>(_ result: Result<Value, DatabaseError>) async -> Result<Value, DatabaseError> {
-        await loop.perform { [self] in moveFailure }.map { .failure($0) } ?? result
+    private func unlessMigrationFailed<Value>(_ result: Result<Value, DatabaseError>) async -> Result<
+        Value, DatabaseError
+    > {
+        await loop.perform { [self] in migrationFailure }.map { .failure($0) } ?? result
     }
 }
 

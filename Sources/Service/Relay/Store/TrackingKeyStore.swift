@@ -13,7 +13,7 @@ package final class TrackingKeyStore: Sendable {
         var isCreating = false
         var isComplete = false
         /// The disk had no key at the start, and has not caught up since.
-        var isNew = false
+        var isFetching = false
     }
 
     static let collection = "tracking-keys"
@@ -28,10 +28,10 @@ package final class TrackingKeyStore: Sendable {
     /// Whether `keys` has all the cluster's keys, so that a link which matches none is invalid.
     package var isComplete: Bool { state.withLock { $0.isComplete } }
     /// Whether a new disk is still fetching the keys.
-    package var isFetching: Bool { state.withLock { $0.isNew } }
+    package var isFetching: Bool { state.withLock { $0.isFetching } }
 
     /// Loads the keys or creates the first one, retrying after failures. Several nodes may each create one, which is harmless.
-    func review(needsKey: Bool, isStoreBehind: Bool) {
+    func loadOrCreateKeys(needsKey: Bool, isStoreBehind: Bool) {
         if isStoreBehind { state.withLock { $0.isComplete = false } }
         guard let keys else { return load(isComplete: !isStoreBehind) }
         if !isStoreBehind, !isComplete { load(isComplete: true) }
@@ -49,9 +49,9 @@ package final class TrackingKeyStore: Sendable {
                 let entries = try file.scan(TrackingKeyStore.collection, after: "", limit: 100_000, at: Clock.wall())
                     .entries
                 state.withLock { state in
-                    if state.keys == nil { state.isNew = entries.isEmpty }
+                    if state.keys == nil { state.isFetching = entries.isEmpty }
                     state.keys = TrackingKeys(entries.map(\.value))
-                    if isComplete { (state.isComplete, state.isNew) = (true, false) }
+                    if isComplete { (state.isComplete, state.isFetching) = (true, false) }
                 }
             }
         }
@@ -62,6 +62,6 @@ package final class TrackingKeyStore: Sendable {
         let key = randomBytes(TrackingKeys.keySize)
         let name = Clock.wall().rfc3339 + " " + hexadecimal(Array(key.prefix(4)))
         let entry = StoreEntry(collection: TrackingKeyStore.collection, key: name, value: key)
-        return await store.write([entry], within: RelayHandle.timeout).map { $0 ? .done : .unanswered }
+        return await store.write([entry], within: RelayHandle.majorityWriteTimeout).map { $0 ? .done : .unanswered }
     }
 }

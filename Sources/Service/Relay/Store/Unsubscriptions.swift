@@ -63,8 +63,8 @@ package struct Unsubscriptions: Sendable {
     {
         let isRevocable = { (entry: Entry) in writesOrigins && entry.optOut.origin == .neverSubscribed }
         try await writeBackdated(added.filter(isRevocable).map { ($0, $1) })
-        let entries = added.filter { !isRevocable($0) }.map(stored) + removed.map { stored($0, nil) }
-        return try await store.write(entries, within: RelayHandle.timeout).get() ? .done : .unanswered
+        let entries = added.filter { !isRevocable($0) }.map(storeEntry) + removed.map { storeEntry($0, nil) }
+        return try await store.write(entries, within: RelayHandle.majorityWriteTimeout).get() ? .done : .unanswered
     }
 
     /// Removes the subjects' opt-outs whose origin is `neverSubscribed`. Does not wait for replication.
@@ -81,7 +81,7 @@ package struct Unsubscriptions: Sendable {
         }.get()
         let previous = Dictionary(found.map { ($0.key, $0) }) { $1 }
         try await store.merge(
-            changes.map(stored).compactMap { entry in
+            changes.map(storeEntry).compactMap { entry in
                 var (entry, old) = (entry, previous[entry.key])
                 if let optOut = OptOut(stored: old?.value ?? []), optOut.origin != .neverSubscribed { return nil }
                 entry.time = (old?.time ?? .epoch) + .milliseconds(1)
@@ -89,10 +89,10 @@ package struct Unsubscriptions: Sendable {
             })
     }
 
-    private func stored(_ subject: Unsubscription, _ optOut: OptOut?) -> StoreEntry {
+    private func storeEntry(_ subject: Unsubscription, _ optOut: OptOut?) -> StoreEntry {
         StoreEntry(
             collection: Unsubscriptions.collection, key: subject.key,
-            value: optOut?.stored(withOrigin: writesOrigins) ?? [])
+            value: optOut?.encoded(withOrigin: writesOrigins) ?? [])
     }
 
     private static func entry(_ stored: StoreEntry) -> Entry? {

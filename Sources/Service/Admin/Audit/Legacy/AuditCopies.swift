@@ -22,8 +22,9 @@ extension AdminAPI {
         guard case .success(let newest) = await services.audit.find(query) else { return }
         // Go back an extra day, because a missed entry may be older than this node's newest entry.
         let since = newest.first.flatMap { WallTime(rfc3339: $0.time) }.map { $0 + .days(-1) }
-        let peers = await services.gather(
-            Endpoints.audit.query(.limit, "\(AdminAPI.auditEntriesPerPage)").local.query(.since, since?.rfc3339),
+        let peers = await services.gatherFromPeers(
+            Endpoints.audit.query(.limit, "\(AdminAPI.auditEntriesPerPage)").withLocalScope.query(
+                .since, since?.rfc3339),
             timeout: PeerTimeout.listing)
         let entries = peers.responses.flatMap(\.answer.entries).compactMap(\.validated)
         if !entries.isEmpty { await services.audit.add(entries) }
@@ -33,9 +34,9 @@ extension AdminAPI {
     /// Returns the list of audited messages stored under the parameter `key`, or else the keys of all lists after `after`.
     func auditedMessages(_ parameters: Query<AuditedMessagesParameter>) async throws(ServiceError) -> HTTPResponse {
         guard let key = parameters[.key] else {
-            return .json(try await services.audit.listKeys(after: parameters[.after] ?? "").fromAudit())
+            return .json(try await services.audit.listKeys(after: parameters[.after] ?? "").unwrapAuditRead())
         }
-        return .json(try await services.audit.lists(from: key, limit: 1).fromAudit())
+        return .json(try await services.audit.lists(from: key, limit: 1).unwrapAuditRead())
     }
 
     /// Fetches the lists that this node lacks. It asks for the keys first, because a list can be large.
@@ -43,7 +44,7 @@ extension AdminAPI {
         let first = AuditLog.firstKey(at: since)
         guard case .success(let own) = await services.audit.listKeys(after: first) else { return }
         var known = Set(own)
-        let peers = await services.gather(
+        let peers = await services.gatherFromPeers(
             Endpoints.auditedMessages.query(.after, first).returning([String].self), timeout: PeerTimeout.listing)
         for (node, keys) in peers.responses {
             for key in keys where !known.contains(key) {

@@ -18,29 +18,29 @@ package final class FeedbackAPI: HTTPService {
     }
 
     /// The maximum size of a request body, in bytes.
-    static let maximumBody = 1 << 20
+    static let maximumBodyBytes = 1 << 20
     static let path = "/feedback/"
 
     private let recorder: FeedbackRecorder
     private let log: LogWriter
     private let fetch: WebFetch
     private let certificates: CertificateCache
-    private let proofs: Mutex<[String: SenderCredential]>
-    private let refusals = Mutex(RefusedClients())
+    private let credentials: Mutex<[String: SenderCredential]>
+    private let refusalLimiter = Mutex(RefusalRateLimiter())
 
-    init(_ recorder: FeedbackRecorder, log: LogWriter, proofs: [String: SenderCredential], fetch: WebFetch) {
+    init(_ recorder: FeedbackRecorder, log: LogWriter, credentials: [String: SenderCredential], fetch: WebFetch) {
         self.recorder = recorder
         self.log = log
         self.fetch = fetch
         certificates = CertificateCache(fetch)
-        self.proofs = Mutex(proofs)
+        self.credentials = Mutex(credentials)
     }
 
-    func replace(_ new: [String: SenderCredential]) { proofs.withLock { $0 = new } }
+    func replaceCredentials(_ new: [String: SenderCredential]) { credentials.withLock { $0 = new } }
 
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         guard let upstream = FeedbackAPI.upstream(of: head) else { return .text("", status: 404) }
-        guard proofs.withLock({ $0[upstream] }) != nil else {
+        guard credentials.withLock({ $0[upstream] }) != nil else {
             return refuse(head, upstream, 404, "no upstream with this name has feedback configured")
         }
         return head.method == "POST" ? nil : .error(405, "expected POST, got \(head.method)")
@@ -53,7 +53,8 @@ package final class FeedbackAPI: HTTPService {
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
         if let refusal = refusal(of: request) { return refusal }
         // Nil if a reload has just removed the upstream.
-        guard let upstream = FeedbackAPI.upstream(of: request), let proof = proofs.withLock({ $0[upstream] }) else {
+        guard let upstream = FeedbackAPI.upstream(of: request), let proof = credentials.withLock({ $0[upstream] })
+        else {
             return .text("", status: 404)
         }
         let given = EventRequest(headers: request.headers, body: request.body)
@@ -83,12 +84,13 @@ package final class FeedbackAPI: HTTPService {
         var ignored: Int
     }
 
-    private func record(_ reading: EventsReading, _ request: HTTPRequest, _ upstream: String) async -> HTTPResponse {
+    private func record(_ reading: EventsParseResult, _ request: HTTPRequest, _ upstream: String) async -> HTTPResponse
+    {
         switch reading {
         case .forged(let why): return refuse(request, upstream, 403, why.truncated(toBytes: 1000))
         case .malformed(let why): return refuse(request, upstream, 400, why.truncated(toBytes: 1000))
         case .events(let events, let others, let unknown):
-            recorder.count("unknown", at: upstream, unknown.count)
+            recorder.countEvent("unknown", at: upstream, unknown.count)
             for type in Set(unknown).sorted().prefix(10) {
                 log.log("feedback-unknown", .warning, [.init("upstream", upstream), .init("type", type)])
             }
@@ -98,17 +100,17 @@ package final class FeedbackAPI: HTTPService {
         }
     }
 
-    /// Counts and logs a rejection, within the limits of `RefusedClients`.
+    /// Counts and logs a rejection, within the limits of `RefusalRateLimiter`.
     private func refuse(_ request: HTTPRequest, _ upstream: String, _ status: Int, _ why: String) -> HTTPResponse {
         // Only invalid requests are limited, because valid ones may come from the same address, such as a balancer's.
-        guard refusals.withLock({ $0.isWithinLimit(request.client, at: Clock.instant()) }) else {
+        guard refusalLimiter.withLock({ $0.isWithinLimit(request.client, at: Clock.instant()) }) else {
             return .error(429, "too many rejected requests from \(request.client); wait a minute")
         }
         if status != 404 {
             recorder.monitor.recordRejectedRequest(request.body, for: upstream, reason: why, at: Clock.instant())
         }
-        recorder.count(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
-        if refusals.withLock({ $0.recordRefusal(request.client, at: Clock.instant()) }) {
+        recorder.countEvent(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
+        if refusalLimiter.withLock({ $0.recordRefusal(request.client, at: Clock.instant()) }) {
             log.log(
                 "feedback-refused", .warning,
                 [
@@ -148,14 +150,16 @@ package final class FeedbackAPI: HTTPService {
         }
         switch message.kind {
         case .notification: return await record(SESEvents.read(message), request, upstream)
-        case .subscription: return await confirm(message, request, upstream)
+        case .subscription: return await confirmSubscription(message, request, upstream)
         case .end:
             log.log("feedback-unsubscribed", .warning, [.init("upstream", upstream), .init("topic", message.topic)])
             return .text("")
         }
     }
 
-    private func confirm(_ message: SNSMessage, _ request: HTTPRequest, _ upstream: String) async -> HTTPResponse {
+    private func confirmSubscription(_ message: SNSMessage, _ request: HTTPRequest, _ upstream: String) async
+        -> HTTPResponse
+    {
         guard SNSMessage.isAmazon(message.subscribeURL) else {
             return refuse(request, upstream, 403, "SubscribeURL is not at https://sns.REGION.amazonaws.com/")
         }
@@ -171,36 +175,38 @@ package final class FeedbackAPI: HTTPService {
 }
 
 /// Rate-limits rejected requests. A client over the limit gets 429 without the reason for a while, and cannot flood the log.
-struct RefusedClients {
+struct RefusalRateLimiter {
     /// The most rejections with a reason that one address gets per `window`.
-    static let limit = 30
+    static let maximumRefusalsPerClient = 30
     /// The most log lines per `window`, for all addresses together.
-    static let lines = 60
+    static let maximumLogLines = 60
     static let window = Duration.minutes(1)
     /// The most addresses that are tracked.
-    static let clients = 1000
+    static let maximumTrackedClients = 1000
 
-    private var since = Instant(nanoseconds: .min)
+    private var windowStart = Instant(nanoseconds: .min)
     private var counts: [String: Int] = [:]
-    private var logged = 0
+    private var logLineCount = 0
 
     mutating func isWithinLimit(_ client: String, at now: Instant) -> Bool {
-        begin(now)
-        return counts[client, default: 0] < RefusedClients.limit
+        resetWindowIfExpired(now)
+        return counts[client, default: 0] < RefusalRateLimiter.maximumRefusalsPerClient
     }
 
     /// Counts a rejection, and returns whether to log it.
     mutating func recordRefusal(_ client: String, at now: Instant) -> Bool {
-        begin(now)
-        if counts.count < RefusedClients.clients || counts[client] != nil { counts[client, default: 0] += 1 }
-        logged += 1
-        return logged <= RefusedClients.lines
+        resetWindowIfExpired(now)
+        if counts.count < RefusalRateLimiter.maximumTrackedClients || counts[client] != nil {
+            counts[client, default: 0] += 1
+        }
+        logLineCount += 1
+        return logLineCount <= RefusalRateLimiter.maximumLogLines
     }
 
-    private mutating func begin(_ now: Instant) {
-        guard now - since >= RefusedClients.window else { return }
-        since = now
+    private mutating func resetWindowIfExpired(_ now: Instant) {
+        guard now - windowStart >= RefusalRateLimiter.window else { return }
+        windowStart = now
         counts = [:]
-        logged = 0
+        logLineCount = 0
     }
 }

@@ -28,7 +28,7 @@ package final class FeedbackServer: Sendable {
             to: FeedbackRecorder.PeerCallbacks(
                 askAll: { await services.sendFeedbackToAll($0) }, ask: { await services.sendFeedback($0, $1) }))
         api = FeedbackAPI(
-            process.feedback, log: process.log, proofs: try FeedbackServer.proofs(configuration),
+            process.feedback, log: process.log, credentials: try FeedbackServer.loadCredentials(configuration),
             fetch: fetch ?? WebFetch.curl(on: thread))
         server = try ReloadableServer(
             "feedback.listen", on: configuration.feedback.listen, try FeedbackServer.options(configuration),
@@ -41,11 +41,11 @@ package final class FeedbackServer: Sendable {
 
     /// Reads keys, secrets and the certificate again, and binds a changed address.
     package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
-        let proofs = try FeedbackServer.proofs(configuration)
+        let proofs = try FeedbackServer.loadCredentials(configuration)
         let moved = try server.prepare(configuration.feedback.listen, try FeedbackServer.options(configuration))
         return PreparedChange(
             commit: { [api] in
-                api.replace(proofs)
+                api.replaceCredentials(proofs)
                 await moved.commit()
             }, cancel: moved.cancel)
     }
@@ -58,7 +58,7 @@ package final class FeedbackServer: Sendable {
     private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
         var options = HTTPServer.Options()
         guard configuration.feedback.listen != nil else { return options }
-        options.maximumBody = FeedbackAPI.maximumBody
+        options.maximumBody = FeedbackAPI.maximumBodyBytes
         (options.wantsHeaders, options.trustedProxies) = (true, configuration.trustedProxies)
         try options.readCertificate(
             configuration.feedback.certificateFile, configuration.feedback.privateKeyFile, "feedback")
@@ -66,9 +66,9 @@ package final class FeedbackServer: Sendable {
     }
 
     /// Throws if an upstream's key would keep the listener from starting.
-    package static func checkKeys(_ configuration: Configuration) throws { _ = try proofs(configuration) }
+    package static func checkKeys(_ configuration: Configuration) throws { _ = try loadCredentials(configuration) }
 
-    private static func proofs(_ configuration: Configuration) throws(HTTPServerError) -> [String: FeedbackAPI
+    private static func loadCredentials(_ configuration: Configuration) throws(HTTPServerError) -> [String: FeedbackAPI
         .SenderCredential]
     {
         var proofs: [String: FeedbackAPI.SenderCredential] = [:]
@@ -129,12 +129,12 @@ extension NodeServices {
         let all = await askPeers(Endpoints.feedback.request(bytes: body), membership.others, PeerTimeout.listing)
         let good = all.answers.filter { $0.response.status == 200 }
         let bad = all.answers.filter { $0.response.status != 200 }.map(\.node)
-        return (good.map { ($0.node, $0.response.body) }, (all.silent + bad + unmet).sorted())
+        return (good.map { ($0.node, $0.response.body) }, (all.unresponsiveNodes + bad + unmet).sorted())
     }
 
     fileprivate func sendFeedback(_ node: String, _ body: [UInt8]) async -> [UInt8]? {
         if await node == state.facts().name { return await process.feedback.answer(peer: body) }
-        let response = await ask(node, Endpoints.feedback.request(bytes: body), timeout: PeerTimeout.command)
+        let response = await askPeer(node, Endpoints.feedback.request(bytes: body), timeout: PeerTimeout.command)
         return response.flatMap { $0.status == 200 ? $0.body : nil }
     }
 

@@ -27,11 +27,11 @@ struct WebFetch: Sendable {
 final class CertificateCache: Sendable {
     private struct Entry: Sendable {
         var pem: [UInt8]?
-        var at: Instant
+        var fetchedAt: Instant
     }
 
-    static let limit = 16
-    private static let age = Duration.hours(24)
+    static let maximumEntries = 16
+    private static let timeToLive = Duration.hours(24)
     private static let retryAfter = Duration.minutes(1)
 
     private let fetch: WebFetch
@@ -43,7 +43,8 @@ final class CertificateCache: Sendable {
         let now = Clock.instant()
         let known = entries.withLock { entries -> Entry? in
             guard let entry = entries[url] else { return nil }
-            return now - entry.at < (entry.pem == nil ? CertificateCache.retryAfter : CertificateCache.age)
+            return now - entry.fetchedAt
+                < (entry.pem == nil ? CertificateCache.retryAfter : CertificateCache.timeToLive)
                 ? entry : nil
         }
         if let known {
@@ -51,16 +52,16 @@ final class CertificateCache: Sendable {
             throw WebFetch.Failure(text: "\(url): a request in the last minute failed")
         }
         let hasRoom = entries.withLock { entries in
-            entries = entries.filter { now - $0.value.at < CertificateCache.age }
-            if entries.count >= CertificateCache.limit { entries = entries.filter { $0.value.pem != nil } }
-            guard entries.count < CertificateCache.limit else { return false }
+            entries = entries.filter { now - $0.value.fetchedAt < CertificateCache.timeToLive }
+            if entries.count >= CertificateCache.maximumEntries { entries = entries.filter { $0.value.pem != nil } }
+            guard entries.count < CertificateCache.maximumEntries else { return false }
             // Mark the URL as failed until the fetch completes, so that concurrent callers fail instead of fetching it again.
-            entries[url] = Entry(pem: nil, at: now)
+            entries[url] = Entry(pem: nil, fetchedAt: now)
             return true
         }
         guard hasRoom else { throw WebFetch.Failure(text: "\(url): too many certificates") }
         let pem = try await fetch.get(url)
-        entries.withLock { $0[url] = Entry(pem: pem, at: now) }
+        entries.withLock { $0[url] = Entry(pem: pem, fetchedAt: now) }
         return pem
     }
 }

@@ -8,10 +8,11 @@ extension NodeServices {
     func fetchErasures(from members: [Membership.Member]) async throws(ServiceError) {
         for member in members where member.isReachable {
             var query: Query<HistoryPageParameter> = [.digest: try await withErasures { $0.digest }, .after: ""]
-            while let entries: [Erasures.Entry] = try await askHistory(member, Endpoints.historyErasures.query(query)),
+            while let entries: [Erasures.Entry] = try await fetchHistoryPage(
+                member, Endpoints.historyErasures.query(query)),
                 let last = entries.last?.hash, last > query[.after] ?? ""
             {
-                try await storage.historyFiles?.add(entries).intoHistory()
+                try await storage.historyFiles?.add(entries).unwrapHistoryWrite()
                 query[.after] = last
             }
         }

@@ -66,7 +66,7 @@ package struct AuditFile: LegacyDatabase {
     package func find(_ query: AuditLog.Query) throws(DatabaseError) -> [AuditEntry] {
         var conditions = ["id >= ?"]
         var values: [Database.Value] = [.text(AuditLog.firstKey(at: query.since))]
-        if let before = query.before {
+        if let before = query.beforeID {
             conditions.append("id < ?")
             values.append(.text(before))
         }
@@ -106,12 +106,12 @@ package struct AuditFile: LegacyDatabase {
     package func storeEntries(after cursor: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?) {
         if let key = cursor.removing(prefix: "lists ") {
             let page = try lists(from: key + "0", limit: 20)
-            return (page.compactMap(\.stored), page.last.map { "lists \($0.key)" })
+            return (page.compactMap(\.storeEntry), page.last.map { "lists \($0.key)" })
         }
         var query = AuditLog.Query()
-        (query.before, query.limit) = (cursor.isEmpty ? nil : cursor, 1000)
+        (query.beforeID, query.limit) = (cursor.isEmpty ? nil : cursor, 1000)
         let page = try find(query)
-        return (page.compactMap(\.stored), page.last?.id ?? "lists ")
+        return (page.compactMap(\.storeEntry), page.last?.id ?? "lists ")
     }
 
     package func close() {}

@@ -16,14 +16,14 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
     package let health = DatabaseHealth()
     private let database: Database
     private let thread: WorkThread
-    private let successor: @Sendable () -> Store?
-    private let moved = Atomic(false)
+    private let replacementStore: @Sendable () -> Store?
+    private let migratedFlag = Atomic(false)
 
     /// - Parameter successor: Returns nil before cluster version 3.
-    package init(_ database: Database, thread name: String, successor: @escaping @Sendable () -> Store?) {
-        (self.database, self.successor, thread) = (database, successor, WorkThread(name))
+    package init(_ database: Database, thread name: String, replacementStore: @escaping @Sendable () -> Store?) {
+        (self.database, self.replacementStore, thread) = (database, replacementStore, WorkThread(name))
         // Read the first page now, to detect a damaged file at start-up instead of during a request.
-        thread.begin { [health] in
+        thread.enqueue { [health] in
             guard access(database.path, F_OK) == 0 else { return }
             _ = health.observe { () throws(DatabaseError) in try database.storeEntries(after: "") }
         }
@@ -31,16 +31,16 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
 
     deinit { thread.stop() }
 
-    package var store: Store? { successor() }
-    private var isMoved: Bool { moved.load(ordering: .acquiring) }
-    /// Whether the file may have rows that the store lacks, and `move` can still succeed.
-    package var isMoving: Bool { store != nil && !isMoved && health.failure == nil }
+    package var store: Store? { replacementStore() }
+    private var isMigrated: Bool { migratedFlag.load(ordering: .acquiring) }
+    /// Whether the file may have rows that the store lacks, and `migrateToStore` can still succeed.
+    package var isMigrating: Bool { store != nil && !isMigrated && health.failure == nil }
 
-    /// Returns nil if there is no file. Read the file before the store, or a row that `move` migrates in between is missed.
+    /// Returns nil if there is no file. Read the file before the store, or a row that `migrateToStore` migrates in between is missed.
     package func read<Value: Sendable>(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Value)
         async throws(DatabaseError) -> Value?
     {
-        guard !isMoved else { return nil }
+        guard !isMigrated else { return nil }
         return try await thread.run { [database, health] () -> Result<Value?, DatabaseError> in
             guard access(database.path, F_OK) == 0 else { return .success(nil) }
             return health.observe { () throws(DatabaseError) in try work(database) }
@@ -52,16 +52,16 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
         -> Store?
     {
         if let store { return store }
-        return try await thread.run { [database, health, successor] () -> Result<Store?, DatabaseError> in
-            // Checked again on this thread, so that no row is written after `move` has begun.
-            if let store = successor() { return .success(store) }
+        return try await thread.run { [database, health, replacementStore] () -> Result<Store?, DatabaseError> in
+            // Checked again on this thread, so that no row is written after `migrateToStore` has begun.
+            if let store = replacementStore() { return .success(store) }
             return health.observe { () throws(DatabaseError) in try work(database) }.map { nil }
         }.get()
     }
 
     /// If the store is open, merges the rows into it and then deletes the file. It is safe to rerun after a crash.
-    package func move() async throws(DatabaseError) {
-        guard !isMoved, let store else { return }
+    package func migrateToStore() async throws(DatabaseError) {
+        guard !isMigrated, let store else { return }
         var next: String? = ""
         while let cursor = next {
             let page = try await read { database throws(DatabaseError) in try database.storeEntries(after: cursor) }
@@ -78,6 +78,6 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
                 }
             }
         }.get()
-        moved.store(true, ordering: .releasing)
+        migratedFlag.store(true, ordering: .releasing)
     }
 }

@@ -10,7 +10,7 @@ package final class RequestFile: LegacyDatabase, @unchecked Sendable {
 
     package let path: String
     private var database: Database?
-    private var added = 0
+    private var insertionsSinceSweep = 0
 
     package init(path: String) { self.path = path }
 
@@ -90,9 +90,9 @@ package final class RequestFile: LegacyDatabase, @unchecked Sendable {
                     """,
                     [.text(entry.name), .text(entry.digest), .text(entry.answer), .integer(entry.at)])
             }
-            added += entries.count
-            guard added >= RequestFile.insertionsPerSweep else { return }
-            added = 0
+            insertionsSinceSweep += entries.count
+            guard insertionsSinceSweep >= RequestFile.insertionsPerSweep else { return }
+            insertionsSinceSweep = 0
             let oldest = now + (Duration.zero - StoredResponse.lifetime)
             try database.run("DELETE FROM requests WHERE at < ?", [.integer(oldest.milliseconds)])
         }
@@ -100,7 +100,7 @@ package final class RequestFile: LegacyDatabase, @unchecked Sendable {
 
     package func storeEntries(after name: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?) {
         let page = try entries("name > ? ORDER BY name", [.text(name)], limit: RequestFile.pageSize)
-        return (page.compactMap(\.stored), page.last?.name)
+        return (page.compactMap(\.storeEntry), page.last?.name)
     }
 
     package func close() { database = nil }

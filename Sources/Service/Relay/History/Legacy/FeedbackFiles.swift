@@ -27,7 +27,7 @@ extension HistoryFollower {
     /// Continues past a file that cannot be imported, and throws the last error at the end.
     func importFeedbackFiles(deleting: Bool, _ imported: inout Set<String>) async throws(DatabaseError) {
         var failure: DatabaseError?
-        let names = try await export { history throws(DatabaseError) in try history.fileNames() }.get()
+        let names = try await runOnExportThread { history throws(DatabaseError) in try history.fileNames() }.get()
         for path in names.filter({ $0.hasPrefix("feedback-") }).map({ "\(directory.historyPath)/\($0)" }) {
             do throws(DatabaseError) {
                 if !imported.contains(path) { try await store(reportsIn: runBlocking { try readFile(path) ?? [] }) }
@@ -44,12 +44,12 @@ extension HistoryFollower {
         async throws(DatabaseError)
         -> Value
     {
-        try await export { _ throws(DatabaseError) in try DatabaseError.wrapping(work) }.get()
+        try await runOnExportThread { _ throws(DatabaseError) in try DatabaseError.wrapping(work) }.get()
     }
 
     /// A record consists of its length, its CRC-32C and its bytes. The last one may be torn.
     private func store(reportsIn bytes: [UInt8]) async throws(DatabaseError) {
-        var (reader, notes) = (ByteReader(bytes), [MailNote.Addressed]())
+        var (reader, notes) = (ByteReader(bytes), [MailNote.WithSubject]())
         while let count: UInt32 = try? reader.read(), let sum: UInt32 = try? reader.read(), count <= reader.remaining {
             let encoded = Array(bytes[reader.position...].prefix(Int(count)))
             var checksum = CRC32C()

@@ -2,7 +2,7 @@ internal import Glibc
 internal import ListFiles
 
 /// Asks an import's open questions on the terminal, and returns the answers as options.
-enum ImportInterview {
+enum ImportPrompter {
     static func ask(_ open: OpenQuestions) throws(CommandFailure) -> [ImportOption] {
         guard open.tables.count == 1 else {
             let index = try choose("Which table?", open.tables.map(\.summary))
@@ -10,7 +10,7 @@ enum ImportInterview {
         }
         var answers: [ImportOption] = []
         for question in open.tables[0].questions {
-            Output.error(printable(question.text))
+            Output.writeError(printable(question.text))
             switch question.form {
             case .consent(let column, let values): answers += try askConsent(column, values)
             case .choice(let choices): answers.append(choices[try choose("Which?", choices.map(\.description))])
@@ -44,7 +44,7 @@ enum ImportInterview {
         let letters = "abcdefghijklmnopqrstuvwxyz".map(String.init)
         let needsLetters = labels.count <= letters.count && labels.contains { Double($0) != nil }
         let keys = labels.indices.map { needsLetters ? letters[$0] : String($0 + 1) }
-        for (key, label) in zip(keys, labels) { Output.error("  \(key)  \(printable(cut(label, 200)))") }
+        for (key, label) in zip(keys, labels) { Output.writeError("  \(key)  \(printable(truncatedLine(label, 200)))") }
         while true {
             let words = try read(prompt).split { $0 == " " || $0 == "," }
             let indices = words.compactMap { keys.firstIndex(of: $0.lowercased()) }

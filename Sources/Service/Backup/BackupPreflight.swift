@@ -7,7 +7,7 @@ internal import Relay
 internal import Submission
 
 /// The state of all nodes at the start of a backup or restore.
-struct BackupSurvey: Sendable {
+struct BackupPreflight: Sendable {
     /// `GET /api/v1/backup/overview`
     struct Overview: Codable, Sendable {
         var nextMessageId: String
@@ -24,35 +24,36 @@ struct BackupSurvey: Sendable {
     /// By node name, for the nodes that responded.
     private(set) var overviews: [String: Overview] = [:]
     /// Reasons why the backup may lack data from other nodes, such as "b did not respond".
-    private(set) var unreachable: [String] = []
+    private(set) var unreachableNodeReasons: [String] = []
 
     /// Surveys all nodes, and waits until this node's store has every change that any of them had acknowledged.
     init(_ services: NodeServices) async throws(ServiceError) {
         let facts = await services.state.facts()
         let members = await services.otherNodes()
         let request = BackupSources.overview.endpoint.request()
-        async let asked = services.askPeers(request, members, BackupSurvey.overviewTimeout)
+        async let asked = services.askPeers(request, members, BackupPreflight.overviewTimeout)
         overviews[facts.name] = try await services.backupOverview()
         let responses = await asked
-        unreachable = responses.silent.map { "\($0) did not respond" }
+        unreachableNodeReasons = responses.unresponsiveNodes.map { "\($0) did not respond" }
         for one in responses.answers {
             if one.response.status == 200, let overview: Overview = one.response.decode() {
                 overviews[one.node] = overview
             } else {
-                unreachable.append("\(one.node) failed: \((one.response.decode() as ErrorAnswer?)?.error ?? "")")
+                unreachableNodeReasons.append(
+                    "\(one.node) failed: \((one.response.decode() as ErrorAnswer?)?.error ?? "")")
             }
         }
-        if members.count + 1 < facts.replicas {
-            unreachable.append("\(facts.name) has met only \(members.count) other nodes")
+        if members.count + 1 < facts.replicaCount {
+            unreachableNodeReasons.append("\(facts.name) has met only \(members.count) other nodes")
         }
         let heads = overviews.filter { $0.key != facts.name }.compactMapValues(\.store?.head)
-        let ahead = try await BackupSurvey.waitForStore(toReach: heads, services)
-        unreachable += ahead.map { "the store of \(facts.name) has not caught up with \($0)" }
+        let ahead = try await BackupPreflight.waitForStore(toReach: heads, services)
+        unreachableNodeReasons += ahead.map { "the store of \(facts.name) has not caught up with \($0)" }
     }
 
     /// Why a backup may be incomplete.
-    var gaps: [String] {
-        unreachable
+    var incompletenessReasons: [String] {
+        unreachableNodeReasons
             + overviews.sorted { $0.key < $1.key }.flatMap { node, overview in
                 overview.history.gaps
                     + (overview.store?.isSalvaging == true ? ["\(node) is recovering its damaged store"] : [])
@@ -66,7 +67,7 @@ struct BackupSurvey: Sendable {
         let (deadline, sleeper) = (Clock.instant() + storeTimeout, Sleeper("backup-timer"))
         var ahead = heads
         while !ahead.isEmpty, Clock.instant() < deadline {
-            let reached = try await services.backup.store()?.state().fromStore().caughtUp ?? [:]
+            let reached = try await services.backup.store()?.state().unwrapStoreResult().caughtUp ?? [:]
             ahead = ahead.filter { reached[$0.key] ?? -1 < $0.value }
             if !ahead.isEmpty { await sleeper.sleep(seconds: 0.05) }
         }
@@ -77,8 +78,8 @@ struct BackupSurvey: Sendable {
 extension NodeServices {
     var backup: BackupAccess { storage.backup }
 
-    func backupOverview() async throws(ServiceError) -> BackupSurvey.Overview {
-        let (store, history) = (try await backup.store()?.state().fromStore(), try await historyDays())
+    func backupOverview() async throws(ServiceError) -> BackupPreflight.Overview {
+        let (store, history) = (try await backup.store()?.state().unwrapStoreResult(), try await historyDays())
         let status = await state.status()
         let contents = [
             ("queued mail", status.journals.contains { $0.unfinished > 0 }), ("history", !history.days.isEmpty),
@@ -87,15 +88,15 @@ extension NodeServices {
             ("users", await !records.records(prefix: StoredUser.prefix).isEmpty),
             ("domains", await !records.records(prefix: StoredDomainKey.prefix).isEmpty),
         ]
-        return BackupSurvey.Overview(
+        return BackupPreflight.Overview(
             nextMessageId: await backup.allotMessageIDs(1)[0].description, store: store, history: history,
             contents: contents.filter(\.1).map(\.0))
     }
 
     func historyDays() async throws(ServiceError) -> BackupHistoryDays {
         guard let history else { return BackupHistoryDays() }
-        let days = try await history.overview().fromHistory().stamps.keys.sorted()
-        let damaged = try await history.extent().fromHistory().damaged
+        let days = try await history.overview().unwrapHistoryRead().stamps.keys.sorted()
+        let damaged = try await history.extent().unwrapHistoryRead().damaged
         let node = await state.facts().name
         let failures = history.failure.map { ["the history on \(node) failed: \($0)"] } ?? []
         return BackupHistoryDays(

@@ -3,13 +3,13 @@ internal import Primitives
 
 /// Parses a table separated by commas, semicolons, tabs or `|`, with any line ends. Titles or comments may precede its
 /// header.
-package struct SeparatedTable {
+package struct DelimitedTable {
     package struct Row: Equatable {
         /// The line on which the row starts, counted from 1.
         package var line: Int
         package var fields: [String]
 
-        fileprivate var width: Int { fields.count { !$0.isEmpty } }
+        fileprivate var filledFieldCount: Int { fields.count { !$0.isEmpty } }
     }
 
     package struct Malformed: Error {
@@ -18,7 +18,7 @@ package struct SeparatedTable {
         /// The possible remedies, if there are several.
         package var advice: [String] = []
 
-        var needsEncoding: Bool { advice == [TextEncoding.advice] }
+        var needsEncoding: Bool { advice == [TextEncoding.encodingOptionHint] }
     }
 
     /// The column names in lower case, with only their letters and digits; nil if no row is a header.
@@ -26,33 +26,34 @@ package struct SeparatedTable {
     /// The column names as they appear in the file.
     private(set) var headings: [String] = []
     /// The titles and comments above the table.
-    private(set) var titles: [Row] = []
+    private(set) var preambleRows: [Row] = []
     /// The current batch of data rows, without blank rows.
     package private(set) var rows: [Row] = []
     /// Why the text may be garbled.
     private(set) var warning: String?
     private let text: [UInt8]
     private let separator: UInt8
-    private let batch: Int
+    private let batchSize: Int
     /// Where the next batch starts.
     private var cursor = (index: 0, line: 1)
 
     /// The number of leading non-blank rows that are searched for the header.
-    private static let searched = 30
+    private static let headerSearchRowLimit = 30
     static let maximumColumns = 2000
 
     /// - Parameter batch: The number of rows to read at a time.
     /// - Parameter hasAddresses: Whether the rows have mail addresses. If so, a row that precedes them may also be the header.
     package init(
-        _ bytes: [UInt8], encoding: String? = nil, batch: Int = .max, hasAddresses: Bool = false,
+        _ bytes: [UInt8], encoding: String? = nil, batchSize: Int = .max, hasAddresses: Bool = false,
         isHeader: ([String]) -> Bool
     ) throws(Malformed) {
         guard !bytes.starts(with: [0x50, 0x4b, 0x03, 0x04]), !bytes.starts(with: [0xd0, 0xcf, 0x11, 0xe0]) else {
             throw Malformed(line: 1, text: "this is a workbook or a ZIP archive; save or unpack it as CSV")
         }
         var text: [UInt8]
-        do throws(TextEncoding.Unknown) { (text, warning) = try TextEncoding.decode(bytes, as: encoding) } catch {
-            throw Malformed(line: error.line, text: error.text, advice: hasAddresses ? [TextEncoding.advice] : [])
+        do throws(TextEncoding.UnknownEncodingError) { (text, warning) = try TextEncoding.decode(bytes, as: encoding) } catch {
+            throw Malformed(
+                line: error.line, text: error.text, advice: hasAddresses ? [TextEncoding.encodingOptionHint] : [])
         }
         var separators = Array(",;\t|".utf8)
         let isNamed = text.starts(with: "sep=".utf8) && text.count > 5
@@ -64,46 +65,54 @@ package struct SeparatedTable {
         var best: (separator: UInt8, index: Int, names: [String], score: Int)?
         for separator in separators {
             var start = (index: 0, line: 1)
-            let beginning = SeparatedTable.rows(text, separator, from: &start, limit: SeparatedTable.searched).rows
-            let data = beginning.filter { hasAddresses && $0.fields.contains(where: SeparatedTable.isAddress) }
+            let beginning = DelimitedTable.rows(
+                text, separator, from: &start, limit: DelimitedTable.headerSearchRowLimit
+            ).rows
+            let data = beginning.filter { hasAddresses && $0.fields.contains(where: DelimitedTable.isAddress) }
             for (index, row) in beginning.enumerated() where !data.contains(row) {
-                let (names, width) = (row.fields.map(SeparatedTable.name), row.width)
+                let (names, width) = (row.fields.map(DelimitedTable.normalizedName), row.filledFieldCount)
                 let precedesData =
                     !row.fields[0].hasPrefix(bytes: "# ") && !row.fields.contains { $0.contains(bytes: "@") }
                     && data.first { $0.fields.count >= width }?.line ?? 0 > row.line
-                    && (width > 1 || !row.fields[0].contains(where: "#.".contains) && data.allSatisfy { $0.width == 1 })
+                    && (width > 1
+                        || !row.fields[0].contains(where: "#.".contains)
+                            && data.allSatisfy { $0.filledFieldCount == 1 })
                 // Prefer a row with a known heading, unless it has only one cell and so may be a title.
                 let score = isHeader(names) ? (width > 1 ? 1 << 40 : 1) + 2 * width : precedesData ? 2 * width : 0
                 if score > best?.score ?? 0 { best = (separator, index, names, score) }
             }
         }
         self.text = text
-        self.batch = batch
+        self.batchSize = batchSize
         separator = best?.separator ?? separators[0]
         if var best {
-            let top = SeparatedTable.rows(text, separator, from: &cursor, limit: best.index + 1)
-            if let line = top.unfinished { throw SeparatedTable.unclosedQuote(line) }
+            let top = DelimitedTable.rows(text, separator, from: &cursor, limit: best.index + 1)
+            if let line = top.unfinished { throw DelimitedTable.unclosedQuote(line) }
             while best.names.count > 1, top.rows[best.index].fields[best.names.count - 1].isEmpty {
                 best.names.removeLast()
             }
-            guard best.names.count <= SeparatedTable.maximumColumns else {
+            guard best.names.count <= DelimitedTable.maximumColumns else {
                 throw Malformed(
-                    line: top.rows[best.index].line, text: "expected at most \(SeparatedTable.maximumColumns) columns")
+                    line: top.rows[best.index].line, text: "expected at most \(DelimitedTable.maximumColumns) columns")
             }
             header = Row(line: top.rows[best.index].line, fields: best.names)
             headings = Array(top.rows[best.index].fields.prefix(best.names.count))
-            titles = top.rows.dropLast()
+            preambleRows = top.rows.dropLast()
         } else {
             var start = cursor
-            titles = SeparatedTable.rows(text, separator, from: &start, limit: SeparatedTable.searched).rows
+            preambleRows = DelimitedTable.rows(
+                text, separator, from: &start, limit: DelimitedTable.headerSearchRowLimit
+            ).rows
                 .prefix { $0.fields[0].hasPrefix(bytes: "#") }.filter { !$0.fields[0].contains(bytes: "@") }
         }
         try readNext()
     }
 
     init(headings: [String], rows: [Row]) {
-        (text, separator, batch) = ([], 0, 0)
-        (header, self.headings, self.rows) = (Row(line: 1, fields: headings.map(SeparatedTable.name)), headings, rows)
+        (text, separator, batchSize) = ([], 0, 0)
+        (header, self.headings, self.rows) = (
+            Row(line: 1, fields: headings.map(DelimitedTable.normalizedName)), headings, rows
+        )
     }
 
     /// Visits the rows of this batch and all later ones.
@@ -124,8 +133,8 @@ package struct SeparatedTable {
 
     /// Replaces `rows` with the next batch.
     private mutating func readNext() throws(Malformed) {
-        let (all, unfinished) = SeparatedTable.rows(text, separator, from: &cursor, limit: batch)
-        if let unfinished { throw SeparatedTable.unclosedQuote(unfinished) }
+        let (all, unfinished) = DelimitedTable.rows(text, separator, from: &cursor, limit: batchSize)
+        if let unfinished { throw DelimitedTable.unclosedQuote(unfinished) }
         guard let width = header?.fields.count else {
             rows = all.filter { !$0.fields[0].hasPrefix(bytes: "#") }
             return
@@ -142,7 +151,7 @@ package struct SeparatedTable {
         Malformed(line: line, text: "a quoted field has no closing quote")
     }
 
-    static func name(_ text: String) -> String { text.lowercased().filter { $0.isLetter || $0.isNumber } }
+    static func normalizedName(_ text: String) -> String { text.lowercased().filter { $0.isLetter || $0.isNumber } }
 
     /// Parses up to `limit` non-blank rows. `unfinished` is the line of a row whose quoted field is never closed.
     private static func rows(

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// A cache of recently verified passwords. It saves 10 ms of hashing per login, for clients that log in for each message. It holds
 /// keyed hashes, and the key exists only in memory.
-package struct ProvenPasswords: Sendable {
+package struct VerifiedPasswordCache: Sendable {
     private struct Proof: Sendable {
         var stored: StoredPassword
         var digest: [UInt8]

@@ -2,7 +2,7 @@ internal import Platform
 internal import Synchronization
 
 /// Runs slow work on one thread per API key, so that a key's requests wait only for each other.
-final class KeyThreads: Sendable {
+final class PerAPIKeyThreads: Sendable {
     /// The most idle threads that are kept for the next requests, because starting a thread costs as much as parsing one.
     private static let maximumIdle = 4
 
@@ -13,7 +13,7 @@ final class KeyThreads: Sendable {
 
     private let state = Mutex(State())
 
-    deinit { for thread in state.withLock({ $0.idle }) { thread.abandon() } }
+    deinit { for thread in state.withLock({ $0.idle }) { thread.stopWithoutWaiting() } }
 
     func run<Value: Sendable>(for key: String, _ work: @escaping @Sendable () -> Value) async -> Value {
         let thread = state.withLock { state in
@@ -27,7 +27,7 @@ final class KeyThreads: Sendable {
             guard state.busy[key]?.users == 0 else { return nil }
             state.busy[key] = nil
             state.idle.append(thread)
-            return state.idle.count > KeyThreads.maximumIdle ? state.idle.removeFirst() : nil
+            return state.idle.count > PerAPIKeyThreads.maximumIdle ? state.idle.removeFirst() : nil
         }
         surplus?.stop()
         return value

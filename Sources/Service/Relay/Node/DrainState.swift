@@ -7,7 +7,7 @@ internal import SMTPServer
 
 /// The host's state of a drain (`protocol.md`, 'Drain and stop'). While the host waits for balancers and clients, the `Node` keeps
 /// serving, so new mail is delivered as usual. After that wait, the `Node` is told to hand over its journals.
-struct Draining {
+struct DrainState {
     enum Phase {
         case serving
         case waitingForClients(DrainSchedule)
@@ -17,7 +17,7 @@ struct Draining {
         case drained
     }
 
-    fileprivate static let reviewInterval = Duration.milliseconds(25)
+    fileprivate static let pollInterval = Duration.milliseconds(25)
     /// How long a stopping node waits beyond its timeout for the last commits.
     fileprivate static let grace = Duration.seconds(3)
 
@@ -113,7 +113,7 @@ extension NodeHost {
 
     // MARK: Phases
 
-    private func enter(_ phase: Draining.Phase) {
+    private func enter(_ phase: DrainState.Phase) {
         let isServing = if case .serving = phase { true } else { false }
         if case .serving = draining.phase, !isServing { log("drain") }
         draining.phase = phase
@@ -122,13 +122,13 @@ extension NodeHost {
             server?.drain()
             for listener in draining.listeners { listener.closeKeptAlive() }
         }
-        reviewDrain()
+        advanceDrain()
     }
 
-    private func reviewDrain() {
+    private func advanceDrain() {
         let now = Clock.instant()
         draining.cancelTimer(on: loop)
-        draining.timer = loop.timer(at: now + Draining.reviewInterval) { [weak self] in self?.reviewDrain() }
+        draining.timer = loop.timer(at: now + DrainState.pollInterval) { [weak self] in self?.advanceDrain() }
         switch draining.phase {
         case .serving: draining.cancelTimer(on: loop)
         case .waitingForClients(let schedule): waitForClients(schedule, at: now)
@@ -137,7 +137,7 @@ extension NodeHost {
             draining.phase = .overdue(since: now)
             feed(.drainTimedOut)
         case .handingOver: if server?.connectionCount ?? 0 == 0 { feed(.sessionsEnded) }
-        case .overdue(let since) where now - since < Draining.grace: break
+        case .overdue(let since) where now - since < DrainState.grace: break
         case .overdue, .drained:
             draining.cancelTimer(on: loop)
             for waiter in exchange(&draining.waiters, with: []) { waiter.resume() }
@@ -150,7 +150,7 @@ extension NodeHost {
         let listeners = draining.listeners
         let stage = schedule.stage(
             at: now, isInRotation: listeners.contains { $0.isInRotation(at: now) },
-            lastUse: (listeners.map(\.lastRequest) + [server.lastMessage]).compactMap { $0 }.max())
+            lastUse: (listeners.map(\.lastRequest) + [server.lastMessageAt]).compactMap { $0 }.max())
         draining.phase = .waitingForClients(schedule)
         if stage == .closed {
             if let left = drainProgress?.connections, left > 0 {
@@ -164,7 +164,7 @@ extension NodeHost {
         if peers != nil { server.stopListening() }
         for listener in listeners { listener.closeIdle(at: now) }
         let isBusy =
-            server.hasSession(openedBy: noticed) || listeners.contains { $0.all.contains { $0.opened <= noticed } }
+            server.hasSession(openedBy: noticed) || listeners.contains { $0.all.contains { $0.openedAt <= noticed } }
         if !isBusy { feed(.drain) }
     }
 }

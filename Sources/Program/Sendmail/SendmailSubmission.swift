@@ -4,7 +4,7 @@ internal import Primitives
 internal import SMTP
 
 /// A message with its envelope, on its way to a server or in the spool.
-struct SendmailLetter: Codable, Equatable {
+struct SendmailSubmission: Codable, Equatable {
     /// The envelope sender; empty for the null reverse-path.
     var sender: String
     var recipients: [String]
@@ -19,11 +19,11 @@ struct SendmailLetter: Codable, Equatable {
     private enum CodingKeys: CodingKey { case sender, recipients, notify, returned, envelopeID, holdReason }
 }
 
-extension SendmailLetter {
+extension SendmailSubmission {
     /// Reads a spool file; nil if it is damaged.
     init?(file: [UInt8]) {
         guard let end = file.firstIndex(of: 0x0a),
-            var letter = try? JSONDecoder().decode(SendmailLetter.self, from: Data(file[..<end]))
+            var letter = try? JSONDecoder().decode(SendmailSubmission.self, from: Data(file[..<end]))
         else { return nil }
         letter.content = Array(file[(end + 1)...])
         self = letter
@@ -43,7 +43,7 @@ extension SendmailLetter {
     /// Builds an SMTP transaction for the given recipients. The caller must have checked their syntax.
     func request(id: UInt64, to recipients: [String]) -> TransactionRequest {
         var options = EnvelopeOptions()
-        options.returned = returned.flatMap(EnvelopeOptions.Returned.init)
+        options.returned = returned.flatMap(EnvelopeOptions.ReturnedContent.init)
         // Sanitize or drop an ID that is invalid as ENVID (RFC 3461 §4.4), so that it cannot make the message fail.
         let encoded = XText.encode((envelopeID ?? "").utf8.map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") })
         if encoded.count <= 100 { options.envelopeID = encoded }

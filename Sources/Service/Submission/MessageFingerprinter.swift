@@ -5,29 +5,29 @@ internal import SMTP
 
 /// Computes the fingerprint that identifies a client's retry of a message. It also removes what recipients must not see
 /// from the header: the idempotency key (`smtp.idempotencyHeader`), `Bcc`, `Return-Path`, and an mbox separator.
-struct Recognition {
+struct MessageFingerprinter {
     /// Only the server that makes the final delivery may add `Return-Path` (RFC 5321 §4.4).
     static let returnPath = Array("return-path".utf8)
     static let envelopeFields = [Array("bcc".utf8), Array("resent-bcc".utf8), returnPath]
 
     /// The name of the idempotency key's field, in lower case; empty for none.
-    private let keyField: [UInt8]
+    private let idempotencyHeaderName: [UInt8]
     /// The lower-case names of the fields to remove.
-    private let removed: [[UInt8]]
-    /// Whether `removed` includes fields whose presence `ContentSummary` does not report.
+    private let removedFieldNames: [[UInt8]]
+    /// Whether `removedFieldNames` includes fields whose presence `ContentSummary` does not report.
     private let hasUnreportedFields: Bool
     private var checksum = CRC32C()
     private var hasBegun = false
 
-    init(keyField: [UInt8], removing names: [[UInt8]], and others: [[UInt8]] = []) {
-        self.keyField = keyField
-        removed = others.isEmpty ? names : names + others
+    init(idempotencyHeaderName: [UInt8], removing names: [[UInt8]], and others: [[UInt8]] = []) {
+        self.idempotencyHeaderName = idempotencyHeaderName
+        removedFieldNames = others.isEmpty ? names : names + others
         hasUnreportedFields = !others.isEmpty
     }
 
     /// Processes a long message's next piece before it is journaled. The first piece contains the whole header.
     mutating func consume(_ piece: inout [UInt8]) {
-        if !hasBegun { HeaderSection.remove(removed, fromStuffed: &piece) }
+        if !hasBegun { HeaderSection.remove(removedFieldNames, fromStuffed: &piece) }
         hasBegun = true
         checksum.update(piece.span.bytes)
     }
@@ -38,9 +38,9 @@ struct Recognition {
     mutating func finish(
         _ content: inout [UInt8], _ envelope: Envelope, _ summary: inout ContentSummary, user: String
     ) -> Fingerprint? {
-        let key = takeKey(&summary)
+        let key = takeIdempotencyKey(&summary)
         if !hasBegun, key != nil || summary.hasEnvelopeFields || summary.hasMboxSeparator || hasUnreportedFields {
-            HeaderSection.remove(removed, fromStuffed: &content)
+            HeaderSection.remove(removedFieldNames, fromStuffed: &content)
         }
         if let key, !key.isEmpty { return Fingerprint(envelope, key: key, user: user) }
         guard !summary.messageID.isEmpty, summary.hasDate else { return nil }
@@ -49,13 +49,13 @@ struct Recognition {
     }
 
     /// Removes the idempotency key from the summary's fields, and returns its value.
-    private func takeKey(_ summary: inout ContentSummary) -> [UInt8]? {
-        guard !keyField.isEmpty, !summary.headerFields.isEmpty else { return nil }
+    private func takeIdempotencyKey(_ summary: inout ContentSummary) -> [UInt8]? {
+        guard !idempotencyHeaderName.isEmpty, !summary.headerFields.isEmpty else { return nil }
         func isKey(_ field: [UInt8]) -> Bool {
-            field.starts(with: keyField) && field.dropFirst(keyField.count).first == 0x3a
+            field.starts(with: idempotencyHeaderName) && field.dropFirst(idempotencyHeaderName.count).first == 0x3a
         }
         guard let field = summary.headerFields.first(where: isKey) else { return nil }
         summary.headerFields.removeAll(where: isKey)
-        return Array(field.dropFirst(keyField.count + 1))
+        return Array(field.dropFirst(idempotencyHeaderName.count + 1))
     }
 }

@@ -2,7 +2,7 @@ internal import Node
 internal import Primitives
 
 /// The cluster as it would be without some nodes, and without those that have failed already.
-package struct Outlook {
+package struct NodeLossForecast {
     private let status: StatusAnswer
     private let absent: Set<String>
     /// The nodes that would still store copies.
@@ -14,7 +14,7 @@ package struct Outlook {
     }
 
     /// Why no mail would be accepted.
-    package var stoppages: [String] {
+    package var acceptanceStopReasons: [String] {
         var reasons: [String] = []
         if !remaining.contains(where: { $0.state == "serving" }) {
             reasons.append("no other node is serving, so no node would accept mail")
@@ -39,9 +39,9 @@ package struct Outlook {
     }
 
     /// Why mail would stop or wait; empty if it would not.
-    package var obstacles: [String] {
+    package var disruptionReasons: [String] {
         let (short, names) = (journalsWithoutMajority(), absent.sorted().listed())
-        var reasons = stoppages
+        var reasons = acceptanceStopReasons
         for journal in short where journal.broadcast == true {
             reasons.append(
                 "the broadcast \(journal.id) has no majority of copies without \(names); "

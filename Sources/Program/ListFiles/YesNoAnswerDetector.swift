@@ -1,14 +1,14 @@
 /// Recognises answers to a question of yes or no by their form, whatever the question is about.
-struct FormAnswers {
-    private static let negations: Words = "not don dont never nicht kein keine pas niet geen"
+struct YesNoAnswerDetector {
+    private static let negations: WordSet = "not don dont never nicht kein keine pas niet geen"
     /// With these, people speak of themselves or are spoken to.
-    private static let persons: Words =
+    private static let conversationalWords: WordSet =
         "i me my we you ich mich mir wir je j moi vous ik mij quiero acepto deseo please thanks"
-    private static let interrogatives: Words =
+    private static let interrogatives: WordSet =
         "how what which where when who why wie was welche wo woher comment quel quelle"
 
-    private static let mail: Words = "email emails mails mailing mailings newsletter newsletters"
-    private static let removals: Words = "no remove stop"
+    private static let mailWords: WordSet = "email emails mails mailing mailings newsletter newsletters"
+    private static let removalWords: WordSet = "no remove stop"
 
     private let heading: Heading
     private let answers: [(words: [String], count: Int)]
@@ -20,15 +20,15 @@ struct FormAnswers {
         answers = counts.map { (Self.words(of: $0), $1) }
     }
 
-    var areLikely: Bool {
+    var looksLikeYesNoAnswers: Bool {
         if isChoiceOfChannel { return true }
         // A word such as "name" explains a short heading, but not a sentence.
-        if heading.words.count <= 3, heading.isHarmless { return false }
-        let (yes, no) = (cells(startingWith: .yes), cells(startingWith: .no))
+        if heading.words.count <= 3, heading.isUnrelatedToConsent { return false }
+        let (yes, no) = (cellCount(startingWith: .yes), cellCount(startingWith: .no))
         if yes > 0, no > 0, (yes + no) * 2 >= answers.reduce(0, { $0 + $1.count }) { return true }
         guard answers.count <= 4, answers.allSatisfy({ !$0.words.isEmpty }) else { return false }
         let isChoice = answers.count > 1 || hasBlanks
-        let isSpoken = answers.contains { $0.words.count > 1 && Self.persons.hasAny(of: $0.words) }
+        let isSpoken = answers.contains { $0.words.count > 1 && Self.conversationalWords.hasAny(of: $0.words) }
         let isRefusal = answers.contains { $0.words.count == 1 && ["no", "never"].contains($0.words[0]) }
         return isChoice && (asksYesOrNo || isSpoken || isRefusal || yes > 0 || hasOpposites)
             || no > 0 && (isSpoken || asksYesOrNo)
@@ -38,8 +38,8 @@ struct FormAnswers {
     static func refusesMail(_ text: String) -> Bool {
         guard !text.contains(where: "@/".contains) else { return false }
         let words = words(of: text)
-        return words.indices.filter { mail.has(words[$0]) }.contains {
-            words[..<$0].suffix(3).contains { negations.has($0) || removals.has($0) }
+        return words.indices.filter { mailWords.has(words[$0]) }.contains {
+            words[..<$0].suffix(3).contains { negations.has($0) || removalWords.has($0) }
         }
     }
 
@@ -55,7 +55,7 @@ struct FormAnswers {
         return heading.words.contains("we") || answers.contains { $0.words.contains("only") || $0.words == ["none"] }
     }
 
-    private func cells(startingWith words: Words) -> Int {
+    private func cellCount(startingWith words: WordSet) -> Int {
         answers.reduce(0) { sum, answer in
             // These also begin names and phrases.
             guard let first = answer.words.first, first.utf8.count > 1, !["on", "off", "da"].contains(first) else {
@@ -68,7 +68,7 @@ struct FormAnswers {
     private var asksYesOrNo: Bool {
         guard !Self.interrogatives.hasAny(of: Array(heading.words.prefix(2))) else { return false }
         return heading.text.contains { "?？؟".contains($0) }
-            || heading.words.count > 2 && Self.persons.hasAny(of: heading.words)
+            || heading.words.count > 2 && Self.conversationalWords.hasAny(of: heading.words)
     }
 
     /// Such as "Interested" and "Not interested", or "Agree" and "Disagree".

@@ -11,7 +11,7 @@ package struct ReplyRuleError: Error, Hashable, Sendable, CustomStringConvertibl
 }
 
 /// Parses one or more rule files into one set of rules. The format is described at the top of reply-rules.tsv.
-struct ReplyRuleReading {
+struct ReplyRuleParser {
     private(set) var vocabulary = ReplyVocabulary()
     private(set) var lists = ReplyLists()
     private(set) var rules: [ReplyRule] = []
@@ -50,8 +50,8 @@ struct ReplyRuleReading {
                 guard rules.count < Self.maximumRules else {
                     throw LineError("more than \(Self.maximumRules) rules")
                 }
-                var rule = try rule(fields, place: "\(file):\(line)")
-                rule.isFinal = !areBuiltIn || rule.conditions.isProviderSpecific || rule.against == .forbidden
+                var rule = try parseRule(fields, place: "\(file):\(line)")
+                rule.isFinal = !areBuiltIn || rule.conditions.isProviderSpecific || rule.attribution == .forbidden
                 rules.append(rule)
             } catch {
                 throw ReplyRuleError(file: file, line: line, text: error.text)
@@ -64,7 +64,7 @@ struct ReplyRuleReading {
 
     /// Parses reply-words.tsv, whose weights are in tenths. The file is compiled in and tested, so a malformed line
     /// traps.
-    mutating func evidence(_ table: String) -> ReplyEvidence {
+    mutating func parseWordWeights(_ table: String) -> ReplyEvidence {
         var evidence = ReplyEvidence()
         for line in table.utf8.split(separator: 0x0a).drop(while: { $0.first == 0x23 }).dropFirst() {
             let fields = line.split(separator: 0x09, omittingEmptySubsequences: false)
@@ -121,7 +121,7 @@ struct ReplyRuleReading {
                 guard !word.hasPrefix("@"), word != "..." else {
                     throw LineError("expected words in a list's phrase, got \(word)")
                 }
-                elements += try positions(String(word))
+                elements += try parsePositions(String(word))
             }
             guard !elements.isEmpty else { throw LineError("'\(phrase)' has no significant word") }
             guard elements.count <= 20 else { throw LineError("'\(phrase)' has more than 20 words") }
@@ -145,7 +145,7 @@ struct ReplyRuleReading {
 
     // MARK: Rules
 
-    private mutating func rule(_ fields: [String], place: String) throws(LineError) -> ReplyRule {
+    private mutating func parseRule(_ fields: [String], place: String) throws(LineError) -> ReplyRule {
         guard fields.count == 3 else {
             throw LineError("expected CLASS, CONDITIONS and PATTERN separated by tabs, got \(fields.count) fields")
         }
@@ -154,16 +154,16 @@ struct ReplyRuleReading {
             let known = ReplyClass.allCases.map(\.rawValue).joined(separator: ", ")
             throw LineError("expected a class (\(known)), got \(fields[0])")
         }
-        var against = replyClass.defaultAgainst
+        var against = replyClass.defaultAttribution
         if words.count == 2 {
-            guard let named = Against(rawValue: words[1]) else {
-                let known = Against.allCases.map(\.rawValue).joined(separator: ", ")
+            guard let named = FailureAttribution(rawValue: words[1]) else {
+                let known = FailureAttribution.allCases.map(\.rawValue).joined(separator: ", ")
                 throw LineError("expected what the reply counts against (\(known)) after the class, got \(words[1])")
             }
             against = named
         }
         let found = fields[2] == "-" ? fields[1] : fields[2]
-        var rule = ReplyRule(replyClass: replyClass, against: against, name: "\(place): \(found)")
+        var rule = ReplyRule(replyClass: replyClass, attribution: against, name: "\(place): \(found)")
         if fields[1] != "-" {
             for condition in fields[1].split(separator: " ") {
                 try rule.conditions.add(String(condition))
@@ -172,9 +172,9 @@ struct ReplyRuleReading {
         if fields[2] != "-" {
             for term in Self.split(fields[2], " & ") {
                 if term.hasPrefix("!") {
-                    rule.exclusions.append(try pattern(String(term.dropFirst())))
+                    rule.exclusions.append(try parsePattern(String(term.dropFirst())))
                 } else {
-                    rule.terms.append(try pattern(term))
+                    rule.terms.append(try parsePattern(term))
                 }
             }
         }
@@ -184,7 +184,7 @@ struct ReplyRuleReading {
         return rule
     }
 
-    private mutating func pattern(_ text: String) throws(LineError) -> ReplyPattern {
+    private mutating func parsePattern(_ text: String) throws(LineError) -> ReplyPattern {
         var pattern = ReplyPattern()
         var words = text.split(separator: " ").map(String.init)[...]
         if let first = words.first, first.hasPrefix("^") {
@@ -202,7 +202,7 @@ struct ReplyRuleReading {
                 if case .one? = pattern.elements.last { pattern.elements.append(.gap) }
                 continue
             }
-            pattern.elements += try positions(word).map { .one(of: $0) }
+            pattern.elements += try parsePositions(word).map { .one(of: $0) }
         }
         guard let last = pattern.elements.last else { throw LineError("'\(text)' has no significant word") }
         if case .gap = last { throw LineError("expected a word after '...' in '\(text)'") }
@@ -211,21 +211,21 @@ struct ReplyRuleReading {
 
     /// Converts one word of a pattern to the symbols allowed at each position. A hyphenated or Chinese word can cover
     /// several positions, and a stop word covers none.
-    private mutating func positions(_ text: String) throws(LineError) -> [[ReplyVocabulary.Symbol]] {
+    private mutating func parsePositions(_ text: String) throws(LineError) -> [[ReplyVocabulary.Symbol]] {
         if !text.contains("|"), !text.contains("*"), !text.hasPrefix("/"), !text.hasPrefix("<"), !text.hasPrefix("@") {
             let words = Self.words(text)
             if words.count > 1 {
                 var positions: [[ReplyVocabulary.Symbol]] = []
-                for canonical in words { positions.append(try word(canonical)) }
+                for canonical in words { positions.append(try parseWord(canonical)) }
                 return positions.filter { !$0.isEmpty }
             }
         }
-        let symbols = try alternatives(text)
+        let symbols = try parseAlternatives(text)
         return symbols.isEmpty ? [] : [symbols]
     }
 
     /// Parses alternatives such as `full|@quota|exceed*`. The result is empty for a stop word.
-    private mutating func alternatives(_ text: String) throws(LineError) -> [ReplyVocabulary.Symbol] {
+    private mutating func parseAlternatives(_ text: String) throws(LineError) -> [ReplyVocabulary.Symbol] {
         var symbols: [ReplyVocabulary.Symbol] = []
         for name in text.split(separator: "|").map(String.init) {
             if name.hasPrefix("@") {
@@ -237,13 +237,13 @@ struct ReplyRuleReading {
                 }
                 symbols.append(try symbol(of: name))
             } else {
-                symbols += try word(name)
+                symbols += try parseWord(name)
             }
         }
         return symbols
     }
 
-    private mutating func word(_ name: String) throws(LineError) -> [ReplyVocabulary.Symbol] {
+    private mutating func parseWord(_ name: String) throws(LineError) -> [ReplyVocabulary.Symbol] {
         let isInURL = name.hasPrefix("/")
         let isBeginning = name.hasSuffix("*")
         let stem = String(name.dropFirst(isInURL ? 1 : 0).dropLast(isBeginning ? 1 : 0))
@@ -273,7 +273,7 @@ struct ReplyRuleReading {
     /// Splits a text into words with the tokenizer that is used for replies.
     private static func words(_ text: String) -> [String] {
         var collector = WordCollector()
-        ReplyWords.cut(ReplyWords.fold(text.utf8), into: &collector)
+        ReplyWords.tokenize(ReplyWords.fold(text.utf8), into: &collector)
         return collector.words
     }
 
@@ -304,16 +304,16 @@ private struct WordCollector: ReplyWordSink {
     var words: [String] = []
     let isFull = false
 
-    mutating func word(_ bytes: ArraySlice<UInt8>) { words.append(String(decoding: bytes, as: UTF8.self)) }
-    mutating func placeholder(_ name: StaticString) {}
-    mutating func hostPart(_ bytes: ArraySlice<UInt8>) { word(bytes) }
-    mutating func urlPart(_ bytes: ArraySlice<UInt8>) { word(bytes) }
+    mutating func addWord(_ bytes: ArraySlice<UInt8>) { words.append(String(decoding: bytes, as: UTF8.self)) }
+    mutating func addPlaceholder(_ name: StaticString) {}
+    mutating func addHostLabel(_ bytes: ArraySlice<UInt8>) { addWord(bytes) }
+    mutating func addURLWord(_ bytes: ArraySlice<UInt8>) { addWord(bytes) }
 }
 
 extension ReplyConditions {
     /// Parses one condition, such as `code=4*|550`, `enhanced!=*.1.1`, `stage=rcpt`, `provider=google` or
     /// `wording=google`.
-    fileprivate mutating func add(_ text: String) throws(ReplyRuleReading.LineError) {
+    fileprivate mutating func add(_ text: String) throws(ReplyRuleParser.LineError) {
         let isExcluded = text.contains("!=")
         let parts = text.split(separator: isExcluded ? "!=" : "=", maxSplits: 1).map(String.init)
         guard parts.count == 2 else { throw .init("expected KEY=VALUE or KEY!=VALUE as a condition, got \(text)") }
@@ -337,13 +337,13 @@ extension ReplyConditions {
         case "provider":
             providersAreExcluded = isExcluded
             providers += values
-        case "wording" where !isExcluded: wording = parts[1]
+        case "wording" where !isExcluded: wordingProvider = parts[1]
         default: throw .init("expected code, enhanced, stage, provider or wording as a condition, got \(text)")
         }
     }
 
     /// Parses a reply code pattern: `550`, `55*` or `5*`.
-    private static func codes(_ text: String) throws(ReplyRuleReading.LineError) -> ClosedRange<Int> {
+    private static func codes(_ text: String) throws(ReplyRuleParser.LineError) -> ClosedRange<Int> {
         let digits = text.hasSuffix("*") ? String(text.dropLast()) : text
         guard let value = Int(digits), value > 0, digits.utf8.count <= 3, text.utf8.count <= 3,
             digits.utf8.count == 3 || text.hasSuffix("*")
@@ -353,7 +353,7 @@ extension ReplyConditions {
     }
 
     /// Parses an enhanced code pattern: `5.7.1`, `*.7.*` or `none`.
-    private static func enhanced(_ text: String) throws(ReplyRuleReading.LineError) -> EnhancedPattern {
+    private static func enhanced(_ text: String) throws(ReplyRuleParser.LineError) -> EnhancedPattern {
         if text == "none" { return EnhancedPattern(isNone: true) }
         let parts = text.split(separator: ".").map(String.init)
         guard parts.count == 3, parts.allSatisfy({ $0 == "*" || UInt16($0) ?? 1000 < 1000 }),

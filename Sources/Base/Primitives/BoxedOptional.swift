@@ -1,7 +1,7 @@
 /// Stores an optional value on the heap, so that it takes only one word when absent. Use it for a property that is usually nil in
 /// a type with many instances. It is public and inlinable, for the reason given at `Deque`.
 @propertyWrapper
-public struct Rare<Value> {
+public struct BoxedOptional<Value> {
     @usableFromInline indirect enum Storage { case absent, present(Value) }
     @usableFromInline var storage: Storage
 
@@ -18,9 +18,9 @@ public struct Rare<Value> {
     @inlinable public var isPresent: Bool { if case .present = storage { true } else { false } }
 }
 
-extension Rare.Storage: Sendable where Value: Sendable {}
-extension Rare.Storage: Equatable where Value: Equatable {}
-extension Rare.Storage: Hashable where Value: Hashable {}
-extension Rare: Sendable where Value: Sendable {}
-extension Rare: Equatable where Value: Equatable {}
-extension Rare: Hashable where Value: Hashable {}
+extension BoxedOptional.Storage: Sendable where Value: Sendable {}
+extension BoxedOptional.Storage: Equatable where Value: Equatable {}
+extension BoxedOptional.Storage: Hashable where Value: Hashable {}
+extension BoxedOptional: Sendable where Value: Sendable {}
+extension BoxedOptional: Equatable where Value: Equatable {}
+extension BoxedOptional: Hashable where Value: Hashable {}

@@ -1,21 +1,21 @@
 internal import MailHistory
 
 /// The nodes that take part in one round of `HistoryCopying`, and the days that they have.
-package struct HistorySurvey: Sendable {
-    /// A change stamp for each day's file, and `CopyPlan.Inventory.reading`.
+package struct ClusterHistoryOverview: Sendable {
+    /// A change stamp for each day's file, and `CopyPlan.Inventory.framesReadByJournal`.
     package typealias Overview = (stamps: [Int: String], reading: [String: Int])
 
     /// Everything that decides whether a day has enough copies.
     struct DayState: Equatable {
-        var stamps: [String: String]
-        var copies: Int
+        var changeStampsByNode: [String: String]
+        var requiredCopyCount: Int
     }
 
     let localNode: String
     let overviews: [String: Overview]
     let hasAllNodes: Bool
     /// How many of the nodes in this round should hold each segment.
-    let copies: Int
+    let requiredCopyCount: Int
 
     /// - Parameters:
     ///   - overviews: By node, including this one.
@@ -24,18 +24,19 @@ package struct HistorySurvey: Sendable {
         self.localNode = me
         self.overviews = overviews
         hasAllNodes = absent == 0
-        copies = CopyPlan.copies(replicas: replicas, responding: overviews.count, unknown: absent)
+        requiredCopyCount = CopyPlan.requiredCopyCount(replicas: replicas, responding: overviews.count, unknown: absent)
     }
 
     /// The days that any node has, newest first.
     func days(today: Int) -> [Int] {
-        guard copies > 1 else { return [] }
+        guard requiredCopyCount > 1 else { return [] }
         return Set(overviews.values.flatMap(\.stamps.keys)).filter { $0 > today - MailHistory.totalsRetentionDays }
             .sorted(by: >)
     }
 
     func state(of day: Int) -> DayState {
-        DayState(stamps: overviews.compactMapValues { $0.stamps[day] }, copies: copies)
+        DayState(
+            changeStampsByNode: overviews.compactMapValues { $0.stamps[day] }, requiredCopyCount: requiredCopyCount)
     }
 
     func peers(having day: Int) -> [String] {
@@ -44,6 +45,6 @@ package struct HistorySurvey: Sendable {
 
     /// Whether a damaged file counts as replaced if this round finds nothing to copy.
     func canReplace(_ file: QuarantinedFile) -> Bool {
-        copies > 1 && hasAllNodes && file.day.map { !peers(having: $0).isEmpty } ?? true
+        requiredCopyCount > 1 && hasAllNodes && file.day.map { !peers(having: $0).isEmpty } ?? true
     }
 }

@@ -1,29 +1,29 @@
 /// One word for each state of mail in all text output. The queue and the history have released different words, which JSON, CSV and
 /// the admin API keep.
-enum StateWords {
-    private static let queueOnly = ["due", "sending", "scheduled", "unconfirmed"]
-    private static let historyOnly = ["pending", "delivered", "bounced", "expired", "suppressed", "refused"]
-    private static let shared = ["deferred", "held", "cancelled"]
+enum MailStateNames {
+    private static let queueOnlyStates = ["due", "sending", "scheduled", "unconfirmed"]
+    private static let historyOnlyStates = ["pending", "delivered", "bounced", "expired", "suppressed", "refused"]
+    private static let sharedStates = ["deferred", "held", "cancelled"]
     private static let synonyms = [
         "retrying": "deferred", "waiting for upstream": "waiting", "failed": "bounced", "sent": "delivered",
     ]
 
     /// The word for a state of the queue, or for a mark in a trace.
-    static func word(forQueue state: String) -> String { synonyms[state] ?? state }
+    static func displayName(forQueue state: String) -> String { synonyms[state] ?? state }
 
-    static func word(forHistory state: String) -> String { state == "waiting" ? "pending" : state }
+    static func displayName(forHistory state: String) -> String { state == "waiting" ? "pending" : state }
 
     /// The admin API's value for `--state` of a queue command.
     static func queueFilter(_ given: String) throws(UsageError) -> String {
-        let word = word(forQueue: given)
-        try check(word, isIn: queueOnly + ["waiting"] + shared, others: historyOnly, of: "find")
+        let word = displayName(forQueue: given)
+        try check(word, isIn: queueOnlyStates + ["waiting"] + sharedStates, others: historyOnlyStates, of: "find")
         return word == "deferred" ? "retrying" : word
     }
 
     /// The admin API's value for `--state` of `find`.
     static func historyFilter(_ given: String) throws(UsageError) -> String {
-        let word = word(forHistory: word(forQueue: given))
-        try check(word, isIn: historyOnly + shared, others: queueOnly, of: "queue list")
+        let word = displayName(forHistory: displayName(forQueue: given))
+        try check(word, isIn: historyOnlyStates + sharedStates, others: queueOnlyStates, of: "queue list")
         return word == "pending" ? "waiting" : word
     }
 

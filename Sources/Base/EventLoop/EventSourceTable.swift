@@ -1,6 +1,6 @@
 /// Maps epoll tokens to event sources. A token holds a slot's index and generation, so an event that was pending when
 /// its descriptor closed is ignored, even if the slot has been reused.
-struct Slots {
+struct EventSourceTable {
     /// The receiver of a slot's events. Connections and listeners are not retained: they remove themselves when they
     /// close.
     enum Source {
@@ -11,7 +11,7 @@ struct Slots {
     }
 
     /// The token of the eventfd that wakes the loop.
-    static let wakeUp = UInt64.max
+    static let wakeUpToken = UInt64.max
 
     private var sources: [Source] = []
     private var generations: [UInt32] = []

@@ -7,18 +7,18 @@ internal import Templates
 
 /// Checks a broadcast's content for its whole audience. Rendering every message would take as long as sending the broadcast, so
 /// contacts that the template treats alike are grouped, and one message per group is rendered.
-struct AudienceSurvey: Sendable {
+struct AudienceContentCheck: Sendable {
     private static let maximumGroups = 2000
     private static let timeout = Duration.seconds(10)
     private static let maximumWarnings = 20
-    /// The HTML size that causes a warning. Gmail clips at about 102 kB, and the messages of a group differ by up to `sizeStep`.
-    private static let clippedSize = 100_000
-    private static let sizeStep = 1000
+    /// The HTML size that causes a warning. Gmail clips at about 102 kB, and the messages of a group differ by up to `sizeBucketBytes`.
+    private static let gmailClippingThreshold = 100_000
+    private static let sizeBucketBytes = 1000
 
     /// The lower-case words in the template's tags, and whether a helper examines the value of that name.
-    private var names: [String: Bool] = [:]
+    private var isValueExaminedByName: [String: Bool] = [:]
     private var groups: [[String]: (contact: Contact, count: Int)] = [:]
-    private var contacts = 0
+    private var contactCount = 0
 
     init(_ content: BroadcastContent) {
         for case let source? in TemplatePart.allCases.flatMap({ [content.template[$0], content.layout?[$0]] }) {
@@ -27,21 +27,21 @@ struct AudienceSurvey: Sendable {
                     .map { String($0) }
                 let isExamined =
                     words.count { !["if", "unless", "else", "insert", "contact", "root"].contains($0) } > 1
-                for word in words { names[word] = isExamined || names[word] == true }
+                for word in words { isValueExaminedByName[word] = isExamined || isValueExaminedByName[word] == true }
             }
         }
     }
 
     mutating func add(_ contact: Contact) {
-        let used = contact.attributes.filter { names[$0.name.lowercased()] != nil }
-        let size = used.reduce(0) { $0 + $1.value.utf8.count } / Self.sizeStep
-        let present = used.map { $0.flag == false ? "!" + $0.name : $0.name } + [String(size)]
-        var key = present + used.filter { names[$0.name.lowercased()] == true }.map(\.value)
+        let used = contact.attributes.filter { isValueExaminedByName[$0.name.lowercased()] != nil }
+        let size = used.reduce(0) { $0 + $1.value.utf8.count } / Self.sizeBucketBytes
+        let present = used.map { $0.booleanValue == false ? "!" + $0.name : $0.name } + [String(size)]
+        var key = present + used.filter { isValueExaminedByName[$0.name.lowercased()] == true }.map(\.value)
         // Values such as dates can be unique per contact. Once half of `maximumGroups` exist, group new contacts only by which
         // attributes they have, not by the values.
         if groups.count >= Self.maximumGroups / 2, groups[key] == nil { key = present }
         if groups.count < Self.maximumGroups || groups[key] != nil { groups[key, default: (contact, 0)].count += 1 }
-        contacts += 1
+        contactCount += 1
     }
 
     /// Throws if no contact would get a usable message, or some would get a dead unsubscribe link.
@@ -62,17 +62,17 @@ struct AudienceSurvey: Sendable {
             var found: [String] = []
             do throws(RequestError) {
                 let review = try result.get()
-                missing.formUnion(review.missing)
-                found = review.faults + review.missing.map { "has no value for \($0)" }
+                missing.formUnion(review.missingVariables)
+                found = review.faults + review.missingVariables.map { "has no value for \($0)" }
                 let message = try await sender.composeSample(to: .init(contact))
                 (hasContent, isSigned) = (hasContent || !review.isEmpty, message.isSigned)
-                if message.htmlBytes > Self.clippedSize {
+                if message.htmlBytes > Self.gmailClippingThreshold {
                     found.append(
                         "has \(message.htmlBytes / 1000) kB of HTML after tracking, and Gmail clips it at about 102 kB")
                 }
             } catch {
                 errors.append(error)
-                found.append("cannot be sent: \(error.sentence)")
+                found.append("cannot be sent: \(error.textWithField)")
             }
             for fault in found { faults[fault, default: (contact.address, 0)].count += count }
             checked += count
@@ -84,11 +84,11 @@ struct AudienceSurvey: Sendable {
         var warnings = faults.sorted { ($1.value.count, $0.key) < ($0.value.count, $1.key) }.prefix(
             Self.maximumWarnings
         ).map {
-            ($1.count == contacts ? "" : "for \($1.count) of \(contacts) contacts, such as \($1.example), ")
+            ($1.count == contactCount ? "" : "for \($1.count) of \(contactCount) contacts, such as \($1.example), ")
                 + "the message \($0)"
         }
-        if checked < contacts {
-            warnings.append("the template is too complex to check for \(contacts - checked) of the contacts")
+        if checked < contactCount {
+            warnings.append("the template is too complex to check for \(contactCount - checked) of the contacts")
         }
         if !isSigned {
             warnings.append(

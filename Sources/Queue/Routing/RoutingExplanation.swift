@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Why an upstream gets its current share of a route's mail to one provider (`baton upstreams explain`).
-package struct Explanation: Hashable, Sendable {
+package struct RoutingExplanation: Hashable, Sendable {
     /// The reason why the upstream cannot be chosen now.
     package enum Obstacle: String, Hashable, Sendable {
         case disabled, down
@@ -19,7 +19,7 @@ package struct Explanation: Hashable, Sendable {
     package var upstream: Int
     /// 0 for the route's primary upstreams, 1 and up for its fallback tiers.
     package var tier: Int
-    package var configured: Double
+    package var configuredWeight: Double
     /// This and the next three factors range from 0 to 1.
     package var health: Double
     package var reputation: Double
@@ -36,7 +36,7 @@ package struct Explanation: Hashable, Sendable {
 
 extension Router {
     /// Explains the share of each of the route's upstreams, tier by tier, using the same rules as `select`.
-    package func explain(_ request: RoutingRequest, at now: Instant) -> [Explanation] {
+    package func explain(_ request: RoutingRequest, at now: Instant) -> [RoutingExplanation] {
         let shares = upstreams.indices.map { monitor.availability(of: $0, for: request.mail, at: now).share }
         let ejected = Mask(upstreams.indices) { shares[$0] == 0 }
         var rows = explain(request, avoiding: ejected, at: now)
@@ -50,15 +50,16 @@ extension Router {
         return rows
     }
 
-    private func explain(_ request: RoutingRequest, avoiding avoided: Mask, at now: Instant) -> [Explanation] {
+    private func explain(_ request: RoutingRequest, avoiding avoided: Mask, at now: Instant) -> [RoutingExplanation] {
         let allowed = mask(route: request.route, isNullSender: request.isNullSender)
         let ejected = alternatives(for: request, to: avoided, at: now) == 0 ? 0 : avoided
-        var found: [Explanation] = []
+        var found: [RoutingExplanation] = []
         var hasChosen = false
         for (number, tier) in table.tiers(of: request.route).enumerated() {
-            var rows: [Explanation] = []
+            var rows: [RoutingExplanation] = []
             for index in tier where !(found + rows).contains(where: { $0.upstream == index }) {
-                rows.append(row(index, number, request.mail, isAllowed: allowed & (1 << Mask(index)) != 0, at: now))
+                rows.append(
+                    explanationRow(index, number, request.mail, isAllowed: allowed & (1 << Mask(index)) != 0, at: now))
             }
             for position in rows.indices
             where rows[position].obstacle == nil && ejected & 1 << Mask(rows[position].upstream) != 0 {
@@ -82,13 +83,13 @@ extension Router {
         return found
     }
 
-    private func row(
+    private func explanationRow(
         _ index: Int, _ tier: Int, _ mail: MailKey, isAllowed: Bool, at now: Instant
-    ) -> Explanation {
+    ) -> RoutingExplanation {
         let factors = factors(of: index, mail.provider, at: now)
         let reason = monitor.availability(of: index, for: mail, at: now).reason
-        var row = Explanation(
-            upstream: index, tier: tier, configured: upstreams[index].weight, health: factors.health,
+        var row = RoutingExplanation(
+            upstream: index, tier: tier, configuredWeight: upstreams[index].weight, health: factors.health,
             reputation: factors.reputation, headroom: factors.headroom, cost: factors.cost, weight: factors.weight,
             share: 0, obstacle: nil, nextProbe: nil)
         if !isAllowed {
@@ -111,7 +112,8 @@ extension Router {
     /// The upstream that the next message would go to; nil if none would get it.
     ///
     /// - Parameter random: A copy of the generator that the next real choice will use.
-    package func next(_ request: RoutingRequest, idle: Mask, random: SeededRandom, at now: Instant) -> Int? {
+    package func predictedUpstream(_ request: RoutingRequest, idle: Mask, random: SeededRandom, at now: Instant) -> Int?
+    {
         // Choosing advances the round robin, so work on a copy.
         var copy = self
         var chance = random

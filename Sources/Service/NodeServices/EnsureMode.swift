@@ -7,10 +7,10 @@ internal import Synchronization
 /// The idempotent form of a change: `--ensure`, or a POST below `/api/v1/ensure/`.
 ///
 /// A service skips writes that would change nothing. Every write is audited, and auditing sets the response's `changed` flag.
-package final class Ensure: Sendable {
+package final class EnsureMode: Sendable {
     /// A path prefix is used instead of a body field, so that an older node rejects the request before it changes anything.
     package static let prefix = Endpoints.prefix + "ensure/"
-    @TaskLocal static var current: Ensure?
+    @TaskLocal static var current: EnsureMode?
 
     package static var isRequested: Bool { current != nil }
 
@@ -23,19 +23,19 @@ package final class Ensure: Sendable {
 
     /// Wraps the JSON result of a request or a command in `{"changed":…,"result":…}`.
     package func wrap(_ result: [UInt8]) -> [UInt8] {
-        Self.head(changed: hasChanged) + result.dropLast(result.last == 0x0a ? 1 : 0) + Array("}\n".utf8)
+        Self.jsonPrefix(changed: hasChanged) + result.dropLast(result.last == 0x0a ? 1 : 0) + Array("}\n".utf8)
     }
 
     /// Extracts the result from the output of `wrap`, and records its `changed` flag. Nil if the body has no result.
     package func unwrap(_ body: [UInt8]) -> [UInt8]? {
-        guard let changed = [true, false].first(where: { body.starts(with: Self.head(changed: $0)) }) else {
+        guard let changed = [true, false].first(where: { body.starts(with: Self.jsonPrefix(changed: $0)) }) else {
             return nil
         }
         if changed { markChanged() }
-        return Array(body.dropFirst(Self.head(changed: changed).count).dropLast(2))
+        return Array(body.dropFirst(Self.jsonPrefix(changed: changed).count).dropLast(2))
     }
 
-    private static func head(changed: Bool) -> [UInt8] { Array(#"{"changed":\#(changed),"result":"#.utf8) }
+    private static func jsonPrefix(changed: Bool) -> [UInt8] { Array(#"{"changed":\#(changed),"result":"#.utf8) }
 }
 
 /// The response to an idempotent removal of something that does not exist. It is thrown to end a command early.
@@ -46,14 +46,17 @@ package struct AbsentAnswer: Codable, Error {
 
 extension NodeServices {
     /// - Parameter isCurrent: Whether this node's records have caught up with a majority.
-    package func ensure(isRemoval: Bool, isCurrent: Bool, _ respond: () async -> HTTPResponse) async -> HTTPResponse {
-        let ensure = Ensure()
-        var response = await Ensure.$current.withValue(ensure) { await respond() }
+    package func respondIdempotently(isRemoval: Bool, isCurrent: Bool, _ respond: () async -> HTTPResponse) async
+        -> HTTPResponse
+    {
+        let ensure = EnsureMode()
+        var response = await EnsureMode.$current.withValue(ensure) { await respond() }
         let absence: ErrorAnswer? = isRemoval && response.status == 404 ? response.decode() : nil
         guard response.status == 200 || absence != nil else { return response }
         if !ensure.hasChanged {
             // Confirm with a majority: the local copy may be stale, or hold an earlier request's unconfirmed change.
-            guard isCurrent, await catchUp(), await storage.store()?.confirm(within: .seconds(10)) != false else {
+            guard isCurrent, await catchUpStore(), await storage.store()?.waitForMajority(within: .seconds(10)) != false
+            else {
                 return .error(
                     503, "no majority of the nodes confirms the present state; try again, or see baton status")
             }

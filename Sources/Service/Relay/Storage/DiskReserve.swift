@@ -5,32 +5,32 @@ internal import Primitives
 
 /// A preallocated file that is released piece by piece on a full disk, so that attempts and outcomes can still be
 /// written (architecture.md, 'Storage rules').
-struct Reserve {
-    static let size: UInt64 = 256 << 20
+struct DiskReserve {
+    static let maximumSize: UInt64 = 256 << 20
     static let chunkSize: UInt64 = 1 << 20
 
     private let path: String
     private let targetSize: UInt64
-    private(set) var held: UInt64 = 0
+    private(set) var reservedBytes: UInt64 = 0
 
     /// The reserve takes at most a sixteenth of the disk's `total` bytes.
     init(path: String, total: UInt64) {
         self.path = path
-        targetSize = min(Reserve.size, total / 16 / Reserve.chunkSize * Reserve.chunkSize)
-        held = (try? OpenFile(path, .read).size) ?? 0
+        targetSize = min(DiskReserve.maximumSize, total / 16 / DiskReserve.chunkSize * DiskReserve.chunkSize)
+        reservedBytes = (try? OpenFile(path, .read).size) ?? 0
     }
 
     /// Grows the reserve towards its full size, but only if the space that stays free exceeds the amount added.
     mutating func refill(free: UInt64, limit: UInt64 = .max) {
-        guard held < targetSize else { return }
-        let more = min(targetSize - held, limit)
-        guard free > 2 * more + Reserve.chunkSize, let file = try? OpenFile(path, .create) else { return }
-        if posix_fallocate(file.descriptor, off_t(held), off_t(more)) == 0 {
-            held += more
+        guard reservedBytes < targetSize else { return }
+        let more = min(targetSize - reservedBytes, limit)
+        guard free > 2 * more + DiskReserve.chunkSize, let file = try? OpenFile(path, .create) else { return }
+        if posix_fallocate(file.descriptor, off_t(reservedBytes), off_t(more)) == 0 {
+            reservedBytes += more
             try? file.synchronize()
         } else {
             // Undo a partial allocation.
-            try? file.truncate(to: held)
+            try? file.truncate(to: reservedBytes)
         }
     }
 
@@ -47,10 +47,10 @@ struct Reserve {
 
     /// Releases at least `bytes` in whole pieces, or all that is left. Returns false if nothing was released.
     mutating func release(bytes: UInt64 = 0) -> Bool {
-        guard held > 0, let file = try? OpenFile(path, .readWrite) else { return false }
-        let left = held - min(held, (bytes / Reserve.chunkSize + 1) * Reserve.chunkSize)
+        guard reservedBytes > 0, let file = try? OpenFile(path, .readWrite) else { return false }
+        let left = reservedBytes - min(reservedBytes, (bytes / DiskReserve.chunkSize + 1) * DiskReserve.chunkSize)
         guard (try? file.truncate(to: left)) != nil else { return false }
-        held = left
+        reservedBytes = left
         return true
     }
 }

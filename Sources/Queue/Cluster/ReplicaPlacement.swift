@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Chooses the replicas of a new journal (`protocol.md`, 'Opening').
-package enum Opening {
+package enum ReplicaPlacement {
     /// Returns exactly `count` replicas, this node first; nil if too few nodes are known. It prefers live nodes, then
     /// less used zones, then less loaded nodes. An absent node is chosen if only that spreads the copies over the zones.
     ///

@@ -16,7 +16,7 @@ extension Features {
     package init(_ relay: RelayHandle) {
         let directory = relay.directory.path
         let services = NodeServices(
-            RelaySource(relay: relay), relay,
+            RelayNodeState(relay: relay), relay,
             audit: AuditStore(path: directory + "/audit.db", log: relay.log) { relay.auditStore },
             idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log) { relay.requestStore })
         self.init(services, node: relay)
@@ -25,11 +25,11 @@ extension Features {
     }
 }
 
-struct RelaySource: NodeState {
+struct RelayNodeState: NodeState {
     let relay: RelayHandle
 
     var runtime: any NodeRuntime { relay }
-    var history: HistoryFollower? { relay.mail?.isKept == true ? relay.mail : nil }
+    var history: HistoryFollower? { relay.historyFollower?.isEnabled == true ? relay.historyFollower : nil }
     var quarantine: QuarantinedItems { relay.pipeline.quarantine }
     var loopDelay: Duration { relay.health.loopDelay }
 
@@ -66,7 +66,7 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
 
     package func perform(_ command: Command) async -> CommandAnswer { await self.command(command) }
 
-    func rewrite(of subject: RouteSubject) async -> String? {
+    func rewriteDescription(of subject: RouteSubject) async -> String? {
         currentConfiguration.rewrites
             .matching(
                 user: subject.facts.user, sender: subject.sender, client: subject.facts.client,
@@ -78,13 +78,15 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
     }
 
     /// Empty if the history cannot be read, which `status` shows.
-    package func notes(on id: MessageID) async -> [MailNote.Addressed] { (try? await mail?.notes(on: id).get()) ?? [] }
+    package func notes(on id: MessageID) async -> [MailNote.WithSubject] {
+        (try? await historyFollower?.notes(on: id).get()) ?? []
+    }
 
-    func sending(of domain: String) async -> SendingAnswer.Node? {
+    func sendingSetup(of domain: String) async -> SendingAnswer.Node? {
         SendingAnswer.Node(currentConfiguration, domain: domain, keys: await keys(for: domain))
     }
 
-    package func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
+    package func sendRequest(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
         await ask(peer, what: what, timeout: timeout)
     }
 
@@ -95,8 +97,8 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
         }
     }
 
-    package func record(_ key: String, _ value: [UInt8]?) async -> RecordOutcome {
-        await record(key: key, value: value)
+    package func writeRecord(_ key: String, _ value: [UInt8]?) async -> RecordOutcome {
+        await writeRecord(key: key, value: value)
     }
 
     package func records(prefix: String) async -> [ClusterRecord] {

@@ -2,22 +2,22 @@ internal import History
 internal import Primitives
 
 /// A report as a self-contained SVG chart, with one stacked bar per row.
-struct ReportPicture {
-    private static let rows = 62
-    private static let (left, width, height) = (190, 640, 22)
+struct ReportChart {
+    private static let maximumRows = 62
+    private static let (leftMargin, width, height) = (190, 640, 22)
 
     private let answer: ReportAnswer
 
     init(_ answer: ReportAnswer) { self.answer = answer }
 
     var svg: String {
-        let rows = answer.rows.prefix(ReportPicture.rows)
-        let most = max(1, rows.map { parts($0).reduce(0) { $0 + $1.count } }.max() ?? 1)
-        let height = 74 + rows.count * ReportPicture.height
+        let rows = answer.rows.prefix(ReportChart.maximumRows)
+        let most = max(1, rows.map { barSegments($0).reduce(0) { $0 + $1.count } }.max() ?? 1)
+        let height = 74 + rows.count * ReportChart.height
         var title = "Recipients\(answer.provider.map { " at \($0)" } ?? "") by \(answer.by), "
         title += "\(answer.since.prefix(10)) to \(answer.until.prefix(10))"
         if rows.count < answer.rows.count {
-            title += " (the first \(rows.count) of \(grouped(answer.rows.count)) rows)"
+            title += " (the first \(rows.count) of \(groupedDigits(answer.rows.count)) rows)"
         }
         var text = """
             <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 960 \(height)" role="img" font-family="system-ui, sans-serif" font-size="13">
@@ -36,26 +36,26 @@ struct ReportPicture {
             x += 30 + label.count * 7
         }
         for (index, row) in rows.enumerated() {
-            let y = 62 + index * ReportPicture.height
+            let y = 62 + index * ReportChart.height
             let name = row.key.isEmpty ? "(none)" : row.key
-            text += "<text x=\"\(ReportPicture.left - 8)\" y=\"\(y + 12)\" text-anchor=\"end\">"
-            text += "\(cut(printable(name), 26).xmlEscaped)</text>"
-            var x = Double(ReportPicture.left)
-            for part in parts(row) where part.count > 0 {
-                let width = Double(part.count) / Double(most) * Double(ReportPicture.width)
+            text += "<text x=\"\(ReportChart.leftMargin - 8)\" y=\"\(y + 12)\" text-anchor=\"end\">"
+            text += "\(truncatedLine(printable(name), 26).xmlEscaped)</text>"
+            var x = Double(ReportChart.leftMargin)
+            for part in barSegments(row) where part.count > 0 {
+                let width = Double(part.count) / Double(most) * Double(ReportChart.width)
                 text +=
-                    "<rect class=\"\(part.name)\" x=\"\(tenths(x))\" y=\"\(y)\" width=\"\(tenths(max(width, 0.5)))\" height=\"16\"/>"
+                    "<rect class=\"\(part.name)\" x=\"\(formatOneDecimal(x))\" y=\"\(y)\" width=\"\(formatOneDecimal(max(width, 0.5)))\" height=\"16\"/>"
                 x += width
             }
-            let sum = parts(row).reduce(0) { $0 + $1.count }
-            text += "<text class=\"s\" x=\"\(tenths(x + 6))\" y=\"\(y + 12)\">\(grouped(sum))</text>\n"
+            let sum = barSegments(row).reduce(0) { $0 + $1.count }
+            text += "<text class=\"s\" x=\"\(formatOneDecimal(x + 6))\" y=\"\(y + 12)\">\(groupedDigits(sum))</text>\n"
         }
         return text + "</svg>\n"
     }
 
-    private func parts(_ row: ReportAnswer.Row) -> [(name: String, count: Int)] {
+    private func barSegments(_ row: ReportAnswer.Row) -> [(name: String, count: Int)] {
         [("d", row.delivered), ("w", row.waiting), ("b", row.bounced), ("o", row.suppressed), ("c", row.cancelled)]
     }
 
-    private func tenths(_ value: Double) -> String { "\((value * 10).rounded() / 10)" }
+    private func formatOneDecimal(_ value: Double) -> String { "\((value * 10).rounded() / 10)" }
 }

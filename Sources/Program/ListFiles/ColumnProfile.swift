@@ -1,0 +1,168 @@
+internal import CommandSupport
+internal import Primitives
+
+/// Statistics about one column from the first pass over a file, and heuristics that infer its meaning from them.
+struct ColumnProfile {
+    private static let sampleSize = 500
+
+    let heading: Heading
+    private(set) var filledCount = 0, blankCount = 0, addressCount = 0
+    /// The column's first distinct values, up to `sampleSize` of them.
+    private(set) var sample: [String] = []
+    private(set) var dates = DateOrderDetector()
+    private(set) var numbers = DecimalSeparatorDetector()
+    /// The number of cells with each value of the sample.
+    private var countsByValue: [String: Int] = [:]
+
+    init(_ heading: String) { self.heading = Heading(heading) }
+
+    mutating func add(_ value: String, line: Int) {
+        guard !value.isEmpty else { return blankCount += 1 }
+        filledCount += 1
+        if let index = countsByValue.index(forKey: value) {
+            countsByValue.values[index] += 1
+        } else if isSampleComplete {
+            countsByValue[value] = 1
+            sample.append(value)
+        }
+        numbers.add(value)
+        if DelimitedTable.isAddress(value) { addressCount += 1 } else { dates.add(value, line: line) }
+    }
+
+    var isSampleComplete: Bool { sample.count < Self.sampleSize }
+
+    /// The values to show in a question: first those that suggest an opt-out, then the most frequent.
+    var typicalValues: [String] {
+        let ranks = sample.map {
+            (
+                value: $0,
+                rank: Heading(String($0.prefix(200))).suggestsOptOut || YesNoAnswerDetector.refusesMail($0)
+                    ? .max : countsByValue[$0] ?? 0
+            )
+        }
+        return ranks.sorted { $0.rank > $1.rank }.prefix(12).map(\.value) + (blankCount > 0 ? [""] : [])
+    }
+
+    /// Such as `"Yes please" 8 · "No thanks" 4 · empty 1`.
+    var summary: String {
+        let shown = typicalValues.map {
+            (name: $0.isEmpty ? "empty" : "\"\(truncatedLine($0, 200))\"", count: countsByValue[$0] ?? blankCount)
+        }
+        let rest = filledCount + blankCount - shown.reduce(0) { $0 + $1.count }
+        return (shown + (rest > 0 ? [("others", rest)] : [])).map { "\($0) \(groupedDigits($1))" }.joined(
+            separator: " · ")
+    }
+
+    /// Whether the values are codes of countries or states, of which NO, SI and ON are no answers.
+    private var hasRegionCodes: Bool {
+        sample.allSatisfy { $0.utf8.count == 2 && $0.utf8.allSatisfy { (0x41...0x5a).contains($0) } }
+            && normalizedValues.contains { !WordSet.yes.has($0) && !WordSet.no.has($0) && $0 != "ok" }
+    }
+
+    var hasAddresses: Bool { addressCount > 0 && addressCount * 2 >= filledCount }
+    var hasDates: Bool { dates.count > 0 && dates.count * 2 >= filledCount - dates.nullValueCount }
+
+    /// Whether only some rows have a date, as with the date of an opt-out, and the heading does not explain it.
+    var hasUnexplainedDates: Bool {
+        let values = sample.filter { !ConsentRule.normalizedValue($0).isEmpty }
+        return dates.count > 0 && dates.count * 2 >= values.count && (blankCount > 0 || values.count < sample.count)
+            && !isUnrelatedToConsent && !WordSet.nonOptOutDateStems.occurs(in: heading.normalizedName)
+    }
+
+    private var normalizedValues: Set<String> {
+        Set(sample.map { ConsentRule.normalizedValue(String($0.prefix(200))) }).subtracting([""])
+    }
+
+    private var isUnrelatedToConsent: Bool {
+        // These columns of a Substack export are about payment and digests, not consent.
+        if ["activesubscription", "preferdigests"].contains(heading.normalizedName) { return true }
+        if heading.words.contains("postal") || heading.normalizedName.contains(bytes: "directmail") {
+            return !heading.normalizedName.contains(bytes: "email")
+        }
+        if WordSet.otherChannels.hasAny(of: heading.words) {
+            return !("mail newsletter" as WordSet).occurs(in: heading.normalizedName)
+        }
+        // In a bounce export, `status` holds the SMTP reply code.
+        return heading.normalizedName == "status"
+            && sample.allSatisfy { $0.utf8.count > 2 && "45".utf8.contains($0.utf8.first ?? 0) }
+    }
+
+    /// The column's consent rule, inferred from its heading or from values such as `unsubscribed`; nil if neither gives one.
+    var consentRule: ConsentRule? {
+        // An empty opt-in column is one that the system has, but the team never used.
+        guard !isUnrelatedToConsent, filledCount > 0 || ConsentRule(heading)?.kind != .optIn else { return nil }
+        if let rule = ConsentRule(heading) { return rule }
+        let (rule, words) = (ConsentRule(.status), Array(normalizedValues))
+        let isStatus =
+            (words.contains("unsubscribed") || WordSet.neverSubscribed.hasAny(of: words))
+            && !WordSet.yes.hasAny(of: words) && !WordSet.no.hasAny(of: words)
+        return isStatus && sample.allSatisfy { rule.consent($0) != nil } ? rule : nil
+    }
+
+    /// Whether a column without a `ConsentRule` might still be about consent.
+    ///
+    /// - Parameter known: The kinds of the file's consent columns. If there are any, this column may hold just a time or reason.
+    func mayExpressConsent(beside known: [ConsentRule.Kind]) -> Bool {
+        let (name, words, isConsentKnown) = (heading.normalizedName, Array(normalizedValues), !known.isEmpty)
+        guard !words.isEmpty, !isUnrelatedToConsent, !hasAddresses, !hasRegionCodes else { return false }
+        if YesNoAnswerDetector(countsByValue, hasBlanks: blankCount > 0, under: heading).looksLikeYesNoAnswers,
+            name != "state"
+        {
+            return true
+        }
+        if heading.suggestsOptOut, sample.contains(where: { WrittenDate($0, allowingNumbers: true) != nil }),
+            !WordSet.metadataHeadingWords.hasAny(of: heading.words)
+        {
+            return true
+        }
+        let isHarmless = heading.isUnrelatedToConsent
+        let isAboutConsent =
+            WordSet.consentStems.occurs(in: name) || WordSet.optOutStems.occurs(in: name)
+            || WordSet.doNotContact.hasAny(of: heading.words)
+        let isDetail =
+            WordSet.metadataHeadingWords.hasAny(of: heading.words) || isConsentKnown && heading.words.contains("reason")
+        // Yes and no values indicate a Boolean column in any heading language. A constant value such as 1 or x does not.
+        let answers = words.count {
+            WordSet.yes.has($0) || WordSet.no.has($0) || $0.count == 1 && $0.allSatisfy(\.isSymbol)
+        }
+        let spelt = words.filter { Int($0) == nil && name != "state" }
+        if answers == words.count || words.count < 8 && WordSet.yes.hasAny(of: spelt) && WordSet.no.hasAny(of: spelt) {
+            if isDetail, words.allSatisfy({ Int($0) != nil }) { return false }
+            return isAboutConsent || !isHarmless && (words.count > 1 || blankCount > 0 || words[0].utf8.count > 1)
+        }
+        if isDetail {
+            let isLink = heading.words.contains(where: ["url", "link", "token"].contains)
+            return !isConsentKnown && !isLink && WordSet.optOutStems.occurs(in: name)
+        }
+        if hasDates, !WordSet.optOutStems.occurs(in: name) {
+            // Mailchimp leaves OPTIN_TIME empty for subscribers who were imported.
+            if name == "optintime" || isConsentKnown && WordSet.updateHeadingWords.hasAny(of: heading.words) {
+                return false
+            }
+            if WordSet.optInHeadings.has(heading.nameWithoutFiller)
+                || ["subscribed", "subscription"].contains(heading.nameWithoutFiller)
+            {
+                // A missing date may mean that the contact never subscribed. Only an opt-in or status column would record that too.
+                return blankCount > 0 && !known.contains(.optIn) && !known.contains(.status)
+            }
+        }
+        // "Subscription plan" and "Marketing emails opened" hold names and counts, not answers.
+        let isCount = words.count > 3 && words.allSatisfy { Double($0) != nil && $0.utf8.count < 8 }
+        let isMeasure =
+            !heading.suggestsOptOut && (isCount || heading.words.last.map(WordSet.nonConsentHeadingWords.has) == true)
+        if isAboutConsent && !isMeasure || WordSet.unsubscribed.hasAny(of: words) && words.count < 20 { return true }
+        if WordSet.subscribed.hasAny(of: words) || WordSet.optOutStems.occurs(in: words.joined(separator: " ")) {
+            return true
+        }
+        guard !isHarmless, !hasDates, words.count < 20 else { return false }
+        if WordSet.statusStems.occurs(in: name) || WordSet.inactiveStatuses.hasAny(of: words)
+            || WordSet.pendingStatuses.hasAny(of: words)
+        {
+            return true
+        }
+        if words.contains(where: WordSet.refusalPrefixes.containsPrefixOf) { return true }
+        // Two recurring values may be yes and no in a language that the vocabulary lacks.
+        return words.count + min(blankCount, 1) == 2 && filledCount > words.count
+            && !(name + words.joined()).allSatisfy(\.isASCII)
+    }
+}

@@ -10,6 +10,10 @@ extension Endpoints {
     /// Requires the role `operate`, because the role `read` must not see the content of mail.
     package static let messageContent = QueryEndpoint<HTTPResponse>
         .get("queue/{id}/raw", .operate, "baton queue show --raw")
+    package static let announceExport = Endpoint<ExportRequest, ExportAnswer>
+        .post(
+            "queue/export", .operate, "audits an export in one entry, and returns a `ticket` for its reads",
+            audit: "queue view")
     package static let trace = QueryEndpoint<TraceAnswer>.get("trace/{id}", .read, "baton trace")
     package static let dialogue = QueryEndpoint<DialogueAnswer>
         .get("trace/{id}/dialogue", .read, "baton trace --dialogue")

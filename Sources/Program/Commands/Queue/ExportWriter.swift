@@ -26,9 +26,6 @@ struct ExportedMessage: Codable {
     }
 }
 
-/// The parameters that tell the node how to audit a read of content.
-enum ContentAuditParameter: String, QueryParameter { case by, ticket }
-
 /// Writes each message into a directory as two files: `ID.json` with the envelope and its state, and `ID.eml` with the content.
 final class ExportWriter {
     /// The output of `--json`.
@@ -55,17 +52,11 @@ final class ExportWriter {
     }
 
     /// Has the node audit the export of these messages in one entry.
-    func reportExport(_ messages: [MessageAnswer], to client: AdminClient) throws {
-        struct Request: Encodable {
-            let ids: [String]
-            let by: String
-        }
-        struct Response: Decodable { let ticket: String }
+    func reportExport(_ messages: [MessageAnswer], to client: AdminClient) {
         guard !messages.isEmpty else { return }
-        let endpoint = Endpoint<Attribution, Response>.post("queue/export", .operate, audit: "queue view")
-        let body = Array(try encoder.encode(Request(ids: messages.map(\.id), by: operatorName)))
+        let request = ExportRequest(ids: messages.map(\.id), by: operatorName)
         // Older nodes lack the route. The export also works without a ticket.
-        auditQuery[.ticket] = try? client.call(endpoint, json: body).ticket
+        auditQuery[.ticket] = try? client.call(Endpoints.announceExport, request).ticket
     }
 
     /// Fetches a queued message from the cluster, and writes its `.eml` and `.json` files.

@@ -221,7 +221,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     var page = try client.call(endpoint)
     let (writer, total) = (try ExportWriter(directory), page.matched)
     while true {
-        try writer.reportExport(page.messages, to: client)
+        writer.reportExport(page.messages, to: client)
         for message in page.messages {
             do {
                 try writer.write(message, from: client)

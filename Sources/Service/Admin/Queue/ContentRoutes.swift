@@ -6,8 +6,6 @@ internal import QueueControl
 
 /// The routes that reveal the content of mail. The node that the user asked writes the audit entry before it responds.
 extension AdminAPI {
-    private enum ViewParameter: String, QueryParameter { case by, ticket }
-
     func announceExport(_ request: RoutedRequest, _ body: ExportRequest) async throws -> ExportAnswer {
         guard (1...RequestLimits.maximumPageSize).contains(body.ids.count) else {
             throw ServiceError("ids: expected 1 to \(RequestLimits.maximumPageSize) message ids")
@@ -59,14 +57,14 @@ extension AdminAPI {
 
     /// A GET has no body, so on the socket a command names its operator in the query.
     private func viewerName(_ request: RoutedRequest) -> String {
-        guard case .local = scope, let name = Query<ViewParameter>(items: request.query)[.by] else {
+        guard case .local = scope, let name = Query<ContentAuditParameter>(items: request.query)[.by] else {
             return request.callerName
         }
         return name.truncated(toBytes: RequestLimits.maximumNameBytes)
     }
 
     private func redeemTicket(for part: ExportTickets.Part, of id: String, _ request: RoutedRequest) -> Bool {
-        guard let token = Query<ViewParameter>(items: request.query)[.ticket],
+        guard let token = Query<ContentAuditParameter>(items: request.query)[.ticket],
             case .user(let user, _) = request.principal
         else { return false }
         return features.exportTickets.redeem(token, for: part, of: id, by: user)

@@ -1,28 +1,6 @@
-internal import NodeServices
 internal import Platform
 internal import Primitives
 internal import Synchronization
-
-extension Endpoints {
-    static let announceExport = Endpoint<ExportRequest, ExportAnswer>
-        .post(
-            "queue/export", .operate, "audits an export in one entry, and returns a `ticket` for its reads",
-            audit: "queue view")
-}
-
-struct ExportRequest: EndpointRequest, Codable {
-    static let fields = BodyField.all(in: Self())
-
-    var ids: [String] = []
-
-    init() {}
-
-    init(body: JSONBody) throws(ServiceError) { self = try body.decode(like: #"{"ids": ["01J…"]}"#) }
-}
-
-struct ExportAnswer: Codable, Sendable {
-    var ticket: String
-}
 
 /// The reads that were audited in advance. Losing a ticket is safe, because its reads are then audited one by one.
 final class ExportTickets: Sendable {

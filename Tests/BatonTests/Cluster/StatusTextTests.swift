@@ -48,6 +48,7 @@ struct StatusTextTests {
                 """))
         #expect(text.hasSuffix("\nPROBLEMS  none\n"))
         #expect(!text.contains("TAKEOVER"))
+        #expect(!text.contains("without the counts"))
     }
 
     @Test("a node was killed: down since when, who took over what, and what to do; calm upstreams are one line")
@@ -56,6 +57,7 @@ struct StatusTextTests {
         for part in [
             "degraded: accepting and delivering · every message on 2 disks · 0 nodes may fail    12:04:31Z from a\n",
             "c     DOWN 8s  0.1.0    -          -      -  0 journals  41 MiB    -         -          -\n",
+            "\n       without the counts of c\n",
             """
             TAKEOVER  8V3K/13, 8V41/13, c to a and b: 2 journals, 1,388 messages, none lost, first delivery
                       after 210 ms

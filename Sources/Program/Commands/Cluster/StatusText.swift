@@ -15,7 +15,8 @@ struct StatusText {
 
     var text: String {
         let blocks = [
-            [verdictLine], nodeLines + zoneLines, queueSectionLines + [recentActivityLine] + mailFlowLines,
+            [verdictLine], nodeLines + zoneLines,
+            queueSectionLines + [recentActivityLine] + uncountedNodeLines + mailFlowLines,
             takeoverLines, historyCopyProgress, upstreamLines, untestedUpstreamLines, banLines, problemLines,
         ]
         return blocks.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n") + "\n"
@@ -113,6 +114,12 @@ struct StatusText {
         let recent = status.recent5m
         return "5 MIN  accepted \(groupedDigits(recent.accepted)) · delivered \(groupedDigits(recent.delivered)) · "
             + "deferred \(groupedDigits(recent.deferred)) · bounced \(groupedDigits(recent.bounced)) · uncertain \(groupedDigits(recent.uncertain))"
+    }
+
+    /// Each node counts its own recent mail, so the sums fall when one dies. That must not look like lost mail.
+    private var uncountedNodeLines: [String] {
+        let names = status.nodes.filter { !$0.alive || status.silent.contains($0.name) }.map(\.name)
+        return names.isEmpty ? [] : ["       without the counts of \(printable(names.joined(separator: ", ")))"]
     }
 
     /// The two shares behind the headline, if either is below 100 %.
